@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 import sys
 
 INTERRUPTED = 130
 """The exit code; `kvctl.errors` has it too, but may not be imported yet when it is needed."""
+_AGAIN_AFTER_S = 0.01
 
 
 def occupy_standard_streams() -> None:
@@ -33,9 +35,22 @@ def occupy_standard_streams() -> None:
             setattr(sys, name, stream)
 
 
+def interrupt_again(lost: sys.UnraisableHookArgs) -> None:
+    """Raise a ctrl-c a moment later if it came in a finalizer, where Python would only print it.
+
+    Every import ends with a finalizer. Raised at once, it would be lost in this function instead.
+    """
+    if lost.exc_type is KeyboardInterrupt:
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+        signal.setitimer(signal.ITIMER_REAL, _AGAIN_AFTER_S)
+    else:
+        sys.__unraisablehook__(lost)
+
+
 def main() -> None:
     """Entry point of the console script: run the command line and exit with its code."""
     occupy_standard_streams()
+    sys.unraisablehook = interrupt_again
     gc.disable()
     try:
         from kvctl.cli.app import main as run  # noqa: PLC0415 - ctrl-c may come meanwhile
@@ -46,6 +61,8 @@ def main() -> None:
         code = run()
     except KeyboardInterrupt:  # pressed while modules were still being imported
         code = INTERRUPTED
+    signal.signal(signal.SIGALRM, signal.SIG_IGN)  # nothing is left to interrupt
+    sys.unraisablehook = sys.__unraisablehook__
     if code == INTERRUPTED:
         # CPython remembers that ctrl-c came while a string was evaluated (an annotation, say), even
         # if it was caught, and `python -m` would then die of the signal. The next one clears that.

@@ -57,16 +57,34 @@ def test_a_full_disk_behind_stdout_is_a_sentence() -> None:
     assert done.stderr == b"error: the output cannot be written: No space left on device.\n"
 
 
-def test_an_interrupt_while_a_string_is_evaluated_ends_with_130_too(tmp_path: Path) -> None:
-    """CPython remembers where ctrl-c came; ended by the signal, a script would not see 130."""
+WHILE_A_STRING_IS_EVALUATED = """
+def run():
+    try:
+        exec("raise KeyboardInterrupt")
+    except KeyboardInterrupt:
+        return 130
+"""
+IN_A_FINALIZER = """
+class Garbage:
+    def __del__(self):
+        signal.raise_signal(signal.SIGINT)
+def run():
+    Garbage()
+    time.sleep(30)
+    return 0
+"""
+
+
+@pytest.mark.parametrize(
+    "run", [WHILE_A_STRING_IS_EVALUATED, IN_A_FINALIZER], ids=["string", "finalizer"]
+)
+def test_an_interrupt_ends_with_130_wherever_it_comes(run: str, tmp_path: Path) -> None:
+    """CPython would die of the signal after the first, and go on after the second."""
     (tmp_path / "interrupted.py").write_text(
+        "import signal, time\n"
         "from kvctl import __main__\n"
         "from kvctl.cli import app\n"
-        "def run():\n"
-        "    try:\n"
-        "        exec('raise KeyboardInterrupt')\n"
-        "    except KeyboardInterrupt:\n"
-        "        return 130\n"
+        f"{run}\n"
         "app.main = run\n"
         "__main__.main()\n"
     )
