@@ -7,7 +7,6 @@ import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
-from pathlib import Path
 
 import psutil
 import pytest
@@ -22,6 +21,7 @@ from kvctl_node.runtime.open_files import allow_connections
 
 CONNECTIONS = 2000
 PASSWORD = "a secret"
+AUTH = b"*2\r\n$4\r\nAUTH\r\n$8\r\na secret\r\n"
 
 
 def free_port() -> int:
@@ -29,25 +29,26 @@ def free_port() -> int:
         return int(probe.getsockname()[1])
 
 
-@pytest.fixture
-def cluster(three_nodes: Cluster) -> Iterator[Cluster]:
-    """Without a gateway afterwards."""
-    yield three_nodes
-    three_nodes.set_gateway(None)
-
-
-def test_clients_of_redis_work_unchanged(cluster: Cluster, tmp_path: Path) -> None:
-    secret = tmp_path / "password"
+@pytest.fixture(scope="module")
+def port(three_nodes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
+    """Of a gateway that asks for the password."""
+    secret = tmp_path_factory.mktemp("gateway") / "password"
     secret.write_text(f"{PASSWORD}\n")
-    port = free_port()
-    with socket.create_server(("127.0.0.1", port)), pytest.raises(PortTakenError, match=str(port)):
-        cluster.set_gateway(GatewaySettings(port=port))
-    cluster.set_gateway(GatewaySettings(port=port, password_file=str(secret)))
+    free = free_port()
+    three_nodes.set_gateway(GatewaySettings(port=free, password_file=str(secret)))
+    yield free
+    three_nodes.set_gateway(None)
+    assert find_gateway(three_nodes.directory.path) == []
 
-    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(PortTakenError):
-        cluster.set_gateway(GatewaySettings(port=taken.getsockname()[1]))
 
-    client = redis.Redis(port=port, password=PASSWORD, protocol=3)
+@pytest.fixture
+def client(port: int) -> Iterator[redis.Redis]:
+    with redis.Redis(port=port, password=PASSWORD, protocol=3) as opened:
+        yield opened
+
+
+def test_clients_of_redis_work_unchanged(client: redis.Redis) -> None:
+    before = client.dbsize()
     pipeline = client.pipeline(transaction=False)
     for number in range(300):
         pipeline.set(f"user:{number}", b"\r\n%d" % number)
@@ -56,12 +57,16 @@ def test_clients_of_redis_work_unchanged(cluster: Cluster, tmp_path: Path) -> No
     assert client.mget("user:1", "nobody") == [b"\r\n1", None]
     assert len(set(client.scan_iter("user:1*", count=7))) == 111
     assert client.delete("user:1", "nobody") == 1
-    assert client.dbsize() == 299
+    assert client.dbsize() == before + 299
     large = bytes(range(256)) * 4000
     assert client.set("large", large)
     assert client.get("large") == large
 
-    with cluster.client() as other:
+
+def test_siblings_are_refused_until_they_are_resolved(
+    three_nodes: Cluster, client: redis.Redis
+) -> None:
+    with three_nodes.client() as other:
         other.put("seat", "red", blind=True)
         other.put("seat", "blue", blind=True)
         with pytest.raises(redis.ResponseError, match="CONFLICT seat has 2 siblings"):
@@ -69,12 +74,14 @@ def test_clients_of_redis_work_unchanged(cluster: Cluster, tmp_path: Path) -> No
         assert client.execute_command("KV.RESOLVE", "seat", "purple") == b"OK"
         assert other.get("seat").value == b"purple"
 
+
+def test_who_has_said_all_still_gets_every_answer(port: int) -> None:
     with socket.create_connection(("127.0.0.1", port)) as piped:
-        piped.sendall(b"*2\r\n$4\r\nAUTH\r\n$8\r\na secret\r\nGET user:2\r\n")
+        piped.sendall(AUTH + b"GET nobody\r\n")
         piped.shutdown(socket.SHUT_WR)
-        assert piped.makefile("rb").read() == b"+OK\r\n$3\r\n\r\n2\r\n"
+        assert piped.makefile("rb").read() == b"+OK\r\n$-1\r\n"
     with socket.create_connection(("127.0.0.1", port)) as piped:
-        piped.sendall(b"*2\r\n$4\r\nAUTH\r\n$8\r\na secret\r\n")
+        piped.sendall(AUTH)
         assert piped.recv(5, socket.MSG_WAITALL) == b"+OK\r\n"
         answer = b"$8000000\r\n%s\r\n" % (b"x" * 8_000_000)
         piped.sendall(b"*2\r\n$4\r\nECHO\r\n" + answer)
@@ -82,31 +89,51 @@ def test_clients_of_redis_work_unchanged(cluster: Cluster, tmp_path: Path) -> No
         piped.shutdown(socket.SHUT_WR)
         assert len(piped.makefile("rb").read()) == len(answer) - 1
 
+
+def test_a_crowd_of_strangers_reads_nothing_and_writes_nothing(
+    port: int, client: redis.Redis
+) -> None:
+    client.set("mine", "kept")
     assert allow_connections(CONNECTIONS, 200) == CONNECTIONS
     with ExitStack() as crowd:
         for _ in range(CONNECTIONS):
             stranger = crowd.enter_context(socket.create_connection(("127.0.0.1", port)))
             stranger.settimeout(10)
-        stranger.sendall(b"POST / HTTP/1.1\r\nHost: here\r\n\r\nSET user:2 stolen\r\n")
+        stranger.sendall(b"POST / HTTP/1.1\r\nHost: here\r\n\r\nSET mine stolen\r\n")
         assert stranger.recv(200) == b"-ERR Protocol error: this is not a web server.\r\n"
-        assert client.get("user:2") == b"\r\n2"
+        assert client.get("mine") == b"kept"
     with pytest.raises(redis.AuthenticationError):
-        redis.Redis(port=port).get("user:2")
+        redis.Redis(port=port).get("mine")
 
-    if shutil.which("redis-cli"):
-        command = ["redis-cli", "-p", str(port), "-a", PASSWORD, "--no-auth-warning"]
-        done = subprocess.run(
-            command, input=b"set k v\nget k\nincr k\n", capture_output=True, check=False
-        )
-        assert done.stdout.splitlines()[:2] == [b"OK", b"v"]
-        assert b"INCR is refused" in done.stdout
 
-    [process] = find_gateway(cluster.directory.path)
+@pytest.mark.skipif(not shutil.which("redis-cli"), reason="redis-cli is not installed")
+def test_redis_cli_works_and_is_told_what_is_refused(port: int) -> None:
+    command = ["redis-cli", "-p", str(port), "-a", PASSWORD, "--no-auth-warning"]
+    done = subprocess.run(
+        command, input=b"set k v\nget k\nincr k\n", capture_output=True, check=False
+    )
+    assert done.stdout.splitlines()[:2] == [b"OK", b"v"]
+    assert b"INCR is refused" in done.stdout
+
+
+def test_a_port_that_is_taken_is_named_and_the_gateway_stays_where_it_was(
+    three_nodes: Cluster, port: int
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        taken = listener.getsockname()[1]
+        with pytest.raises(PortTakenError, match=str(taken)):
+            three_nodes.set_gateway(GatewaySettings(port=taken))
+    assert redis.Redis(port=port, password=PASSWORD).ping()
+
+
+def test_a_gateway_that_died_is_missed_by_doctor_and_brought_back_by_up(
+    three_nodes: Cluster, port: int, client: redis.Redis
+) -> None:
+    client.set("before", "its end")
+    [process] = find_gateway(three_nodes.directory.path)
     killed = psutil.Process(process.pid)
     killed.kill()
     killed.wait()
-    assert any("the gateway" in one.message for one in Home(cluster.home).doctor())
-    assert cluster.up().warnings == ()
-    assert redis.Redis(port=port, password=PASSWORD).get("user:2") == b"\r\n2"
-    cluster.set_gateway(None)
-    assert find_gateway(cluster.directory.path) == []
+    assert any("the gateway" in one.message for one in Home(three_nodes.home).doctor())
+    assert three_nodes.up().warnings == ()
+    assert redis.Redis(port=port, password=PASSWORD).get("before") == b"its end"

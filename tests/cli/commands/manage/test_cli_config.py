@@ -18,7 +18,7 @@ from kvctl_node.config.config_file import load_config
 from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster
 
-SAMPLES = Path(__file__).parents[3] / "sample_configs"
+SAMPLES = Path(__file__).parents[4] / "sample_configs"
 EXPECTED = {
     "single": (1, QuorumConfig(1, 1, 1)),
     "three": (3, QuorumConfig(3, 2, 2)),

@@ -11,7 +11,7 @@ import pytest
 
 from kvctl.check import History, check
 from kvctl.experiments.check.verdict import summary_lines
-from tests.unit.check.told_histories import OneCopy, followed_by, one_by_one, told
+from tests.unit.experiments.check.told_histories import OneCopy, followed_by, one_by_one, told
 
 pytest.importorskip("matplotlib", reason="kvctl[report] is not installed")
 

@@ -20,7 +20,7 @@ from kvctl.experiments.check.checkers.linearizability import (
 )
 from kvctl.experiments.check.models import MODELS
 from kvctl.experiments.check.models.model import IMPOSSIBLE, Model
-from tests.unit.check.told_histories import (
+from tests.unit.experiments.check.told_histories import (
     CHANGES,
     OneCopy,
     followed_by,

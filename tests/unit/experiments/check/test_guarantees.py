@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kvctl.check import Guarantee, History, HistoryLine, Outcome, Result, check
 from kvctl.experiments.check.history.operation import LineType
 from kvctl.experiments.check.models import MODELS
-from tests.unit.check.told_histories import OneCopy, one_by_one, told, with_value
+from tests.unit.experiments.check.told_histories import OneCopy, one_by_one, told, with_value
 
 WORKLOADS = sorted(MODELS)
 

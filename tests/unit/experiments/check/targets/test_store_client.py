@@ -6,7 +6,7 @@ import threading
 
 from kvctl.experiments.check.targets.store import Store
 from kvctl.experiments.check.targets.store_client import StoreClient
-from tests.unit.check.memory_target import MemoryStore, MemoryTarget
+from tests.unit.experiments.check.memory_target import MemoryStore, MemoryTarget
 
 
 class CountedTarget(MemoryTarget):

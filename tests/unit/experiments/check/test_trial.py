@@ -21,7 +21,7 @@ from kvctl.experiments.check.run.workloads import WORKLOADS
 from kvctl.experiments.check.targets.target import Course
 from kvctl.experiments.check.verdict import Verdict
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
-from tests.unit.check.memory_target import MemoryTarget
+from tests.unit.experiments.check.memory_target import MemoryTarget
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 

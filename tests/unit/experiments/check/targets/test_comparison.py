@@ -7,7 +7,7 @@ from typing import cast
 from kvctl.cli.commands.data.records.comparison import KEPT_AT_ONCE, Comparison
 from kvctl.client import Client
 from kvctl.experiments.check.targets.store_client import StoreClient
-from tests.unit.check.memory_target import MemoryTarget
+from tests.unit.experiments.check.memory_target import MemoryTarget
 
 
 def test_keys_that_are_missing_or_have_another_value_are_told_from_those_as_sent() -> None:

@@ -14,7 +14,7 @@ from kvctl.experiments.check.history.history import lines_from_json
 from kvctl.experiments.check.history.jepsen import lines_from_edn, lines_to_edn
 from kvctl.experiments.check.models import MODELS
 from kvctl.experiments.check.run.directory import RunDirectory
-from tests.unit.check.told_histories import OneCopy, told
+from tests.unit.experiments.check.told_histories import OneCopy, told
 
 
 def line(index: int = 0, process: str = "0", type: str = "invoke", f: str = "read") -> str:

@@ -13,7 +13,7 @@ from kvctl.cli.commands.experiment.check import FirstInterrupt
 from kvctl.experiments.check.run.directory import RunDirectory
 from kvctl.experiments.check.run.plan import Plan
 from tests.cli.cli_run import Command
-from tests.unit.check.told_histories import told
+from tests.unit.experiments.check.told_histories import told
 
 JEPSENS = """{:process 0, :type :invoke, :f :write, :value 1}
 {:process 0, :type :ok, :f :write, :value 1}

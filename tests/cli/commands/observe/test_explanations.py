@@ -31,7 +31,7 @@ from kvctl_node.protocol.admin_messages import (
 )
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
-from tests.cli.commands.test_cli_supervised import status_of
+from tests.cli.commands.manage.test_cli_supervised import status_of
 from tests.node_statuses import node_status
 
 

@@ -35,7 +35,7 @@ DIES_WHILE_IT_WRITES = """
 import sys
 from pathlib import Path
 from kvctl_node.protocol.machine_fault import AFTER_A_COMMIT, MachineFault
-from tests.unit.check.test_machine_faults import machine_at, write
+from tests.unit.experiments.check.targets.test_machine_faults import machine_at, write
 machine, engine = machine_at(Path(sys.argv[1]))
 write(engine, 50)
 machine.on_command(MachineFault(dies_at=AFTER_A_COMMIT), None)

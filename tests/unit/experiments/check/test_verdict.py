@@ -10,7 +10,7 @@ import pytest
 from kvctl.check import History, HistoryError, HistoryLine, Result, check
 from kvctl.experiments.check.history.operation import LineType
 from kvctl_node.errors import InvalidRequestError
-from tests.unit.check.told_histories import one_by_one, told
+from tests.unit.experiments.check.told_histories import one_by_one, told
 
 GOOD = one_by_one("0 write a | 1 read a")
 
