@@ -65,7 +65,8 @@ class Agreement:
         rng: random.Random,
         movement: OwnProgress,
     ) -> None:
-        self.name, self.uuid = identity.name, identity.storage_uuid
+        self.name = identity.name
+        self._identity = identity
         self.chain = chain
         self.next_s = 0.0
         """When `on_tick` has something to do, on the monotonic clock."""
@@ -101,6 +102,11 @@ class Agreement:
         }
 
     # ------------------------------------------------------------ turns
+
+    @property
+    def uuid(self) -> str:
+        """Under which this disk votes."""
+        return self._identity.storage_uuid
 
     @property
     def is_member(self) -> bool:
@@ -242,6 +248,13 @@ class Agreement:
         if message.asks:
             self._outbox.send(sender, self.status(answers=message.asks))
         self._end_reading()
+
+    def read_again(self) -> None:
+        """The disk has turned out to be an old one: find the end of the chain, and do no more."""
+        self.chain.doubt()
+        self._proposal = self.wish = None
+        self.next_s = 0.0
+        self._read_on()
 
     def _read_on(self) -> None:
         """Ask for the end of the chain, under a number of its own."""

@@ -27,10 +27,10 @@ class MapChain:
         """`founding` counts where the disk has no map yet. `in_doubt`: whether the disk may have
         forgotten a later one; it stays so until `trust`."""
         self._storage = storage
-        if in_doubt:
-            storage.set_metadata(MAP_IN_DOUBT, b"1")
         self.in_doubt = storage.metadata(MAP_IN_DOUBT) == b"1"
         """Whether there may be a later map that this disk once knew."""
+        if in_doubt:
+            self.doubt()
         stored = storage.metadata(CLUSTER_MAP)
         self.newest = ClusterMap.from_document(stored) if stored else founding
         self.is_guess = self.in_doubt and not stored
@@ -64,6 +64,11 @@ class MapChain:
         self.newest, self.is_guess = cluster_map, False
         self._storage.set_metadata(CLUSTER_MAP, cluster_map.document)
         self._storage.sync()
+
+    def doubt(self) -> None:
+        """The disk may have forgotten a later map: no other takes force until `trust`."""
+        self.in_doubt = True
+        self._storage.set_metadata(MAP_IN_DOUBT, b"1")
 
     def trust(self) -> None:
         """The chain was read to its end. If no voter knows a map, none was ever decided."""

@@ -330,8 +330,10 @@ class Node:
 
     def on_gossip_digest(self, sender: str, message: GossipDigest, now: Instant) -> None:
         """What a peer knows of everybody, and so of an earlier life of this node too."""
-        self._membership.on_gossip_digest(sender, message, now)
-        self._screening.on_gossip(now)
+        if self._membership.on_gossip_digest(sender, message, now):
+            self.parts.filling.rebuild("its peers remember a later disk")
+            self._agreement.read_again()
+            self._screening.begin()
 
     def on_ping_ack(self, sender: str, message: PingAck, now: Instant) -> None:
         """A direct answer: whatever waits for this peer may go on."""

@@ -57,7 +57,6 @@ MAP_IN_DOUBT = "map_in_doubt"
 OWNER = "owner"
 """Metadata: `<cluster id> <node name>`, whose disk this is."""
 IS_COPY = "its disk is an old copy"
-REMEMBERED = "its peers remember a later disk"
 LOST_COMMITS = "its machine went down, and its last commits may be missing"
 
 
@@ -72,7 +71,7 @@ class NodeIdentity(msgspec.Struct):
     pid: int
     least_actor_epoch: int = 0
     forgot_votes: bool = False
-    """The disk is another than the one that voted on the cluster map under its uuid."""
+    """The disk took a new uuid in this life."""
 
     @property
     def actor(self) -> str:
@@ -99,6 +98,13 @@ class NodeIdentity(msgspec.Struct):
         self.raise_actor_epoch(storage, above=max(above, self.actor_epoch) + EPOCHS_UNSEEN)
         self.least_actor_epoch = self.actor_epoch
         storage.set_metadata("least_actor_epoch", str(self.least_actor_epoch).encode())
+
+    def forget_votes(self, storage: StorageEngine, fresh_uuid: str) -> None:
+        """Go on under another uuid: the disk is not the one that voted under this one."""
+        self.storage_uuid, self.forgot_votes = fresh_uuid, True
+        storage.set_metadata("storage_uuid", fresh_uuid.encode())
+        # With the uuid: the next life must not take this disk for the founder's.
+        storage.set_metadata(MAP_IN_DOUBT, b"1")
 
     def raise_generation(self, storage: StorageEngine, *, above: int) -> None:
         """Adopt a generation above one that somebody remembers of this name."""
@@ -153,8 +159,11 @@ def open_identity(
         storage.set_metadata(REBUILDING, reason.encode())
         storage.set_metadata(REBUILDING_PARTITIONS, b"")
     # What a machine takes down with it are the last commits that were not synced; votes are.
-    identity.forgot_votes = reason not in ("", LOST_COMMITS)
-    _choose_uuid(storage, identity, fresh_uuid, founding_uuid)
+    if reason not in ("", LOST_COMMITS):
+        identity.forget_votes(storage, fresh_uuid)
+        storage.set_metadata(UNSCREENED, b"1")
+    else:
+        _keep_uuid(storage, identity, founding_uuid)
     if reason or is_inherited:
         identity.disown_actors(storage, above=known_actor_epoch)
     elif is_new:
@@ -183,17 +192,10 @@ def _stored_identity(
     )
 
 
-def _choose_uuid(
-    storage: StorageEngine, identity: NodeIdentity, fresh_uuid: str, founding_uuid: str
-) -> None:
-    """Under which uuid the disk votes: a new one if it forgot its votes."""
+def _keep_uuid(storage: StorageEngine, identity: NodeIdentity, founding_uuid: str) -> None:
+    """The disk votes as before; a founder's first disk, as the founding map names it."""
     knows_no_map = storage.metadata(CLUSTER_MAP) is None and storage.metadata(MAP_IN_DOUBT) != b"1"
-    if identity.forgot_votes:
-        identity.storage_uuid = fresh_uuid
-        # With the uuid: the next life must not take this disk for the founder's.
-        storage.set_metadata(MAP_IN_DOUBT, b"1")
-        storage.set_metadata(UNSCREENED, b"1")
-    elif founding_uuid and knows_no_map:
+    if founding_uuid and knows_no_map:
         identity.storage_uuid = founding_uuid
     storage.set_metadata("storage_uuid", identity.storage_uuid.encode())
 

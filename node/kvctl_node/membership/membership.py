@@ -304,14 +304,15 @@ class Membership:
         epoch, uuid = self._epochs_seen.get(theirs.id, 0), theirs.storage_uuid
         self._outbox.send(peer, GossipDigest(entries, True, theirs.generation, epoch, uuid))
 
-    def on_gossip_digest(self, sender: str, message: GossipDigest, now: Instant) -> None:
-        """Compare, answer, and learn what the sender remembers of this node."""
+    def on_gossip_digest(self, sender: str, message: GossipDigest, now: Instant) -> bool:
+        """Compare and answer. Returns whether the sender remembers a later disk of this node."""
         entries = decode_digest(message.entries)
         of_this_node = (one for one in entries if one.member == self.gossip.own.id)
-        self._learn_past(sender, message, next(of_this_node, None))
+        is_older = self._learn_past(sender, message, next(of_this_node, None))
         reply = self.gossip.on_digest(entries, now.monotonic_s, self._rng)
         if reply.deltas or reply.wanted:
             self._outbox.send(sender, reply)
+        return is_older
 
     def on_gossip_reply(self, sender: str, message: GossipReply, now: Instant) -> None:
         """Take what this node lacked, and give what the other lacks."""
@@ -345,11 +346,12 @@ class Membership:
         own.set(StateKey.ACTOR_EPOCH, self._identity.actor_epoch)
         own.set(StateKey.KEEPS_HINTS, int(self._keeps_foreign()))
 
-    def _learn_past(self, witness: str, message: GossipDigest, entry: DigestEntry | None) -> None:
-        """Compare what a peer remembers of this node with what its own disk knows.
+    def _learn_past(self, witness: str, message: GossipDigest, entry: DigestEntry | None) -> bool:
+        """Compare what a peer remembers of this node with what its own disk knows; True if that is
+        less.
 
         An old disk is nearly always known for one when the node starts (`identity`). If it was not,
-        the node begins a new generation and a new actor epoch before it can repeat a dot.
+        the node takes a new generation, actor epoch and uuid now, so as to repeat no dot or vote.
         """
         own, identity, uuid = self.gossip.own, self._identity, message.your_storage_uuid
         is_other_disk = uuid not in ("", identity.storage_uuid)
@@ -363,12 +365,15 @@ class Membership:
             or (entry is not None and knows_more(entry, own))
         )
         if is_older:
+            if not identity.forgot_votes:
+                identity.forget_votes(self._storage, self._rng.randbytes(16).hex())
             identity.disown_actors(self._storage, above=message.your_actor_epoch)
             identity.raise_generation(self._storage, above=message.your_generation)
             own.begin_generation(identity.generation)
             self._publish()
             told = {"generation": identity.generation, "actor_epoch": identity.actor_epoch}
             self._outbox.record("disk_is_older", witness=witness, **told)
+        return is_older
 
     # ------------------------------------------------------------ judgement
 

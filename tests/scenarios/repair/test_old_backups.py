@@ -116,8 +116,8 @@ def test_a_value_deleted_since_does_not_come_back_though_its_clock_was_shortened
     assert values(cluster.get("n2", "kept", r=3)) == ["v"]
 
 
-def test_a_node_that_is_killed_while_its_old_disk_is_screened_still_lacks_writes():
-    """Only its peers remember the later disk, and they do so once: it has another life by then."""
+def with_a_disk_that_only_peers_know_as_old() -> VirtualCluster:
+    """The whole file system of n2 went back, and its mark with it. n2 has just been told."""
     cluster = cluster_of(3)
     cluster.put("n1", "k", "old", w=3)
     host = cluster.hosts["n2"]
@@ -129,12 +129,34 @@ def test_a_node_that_is_killed_while_its_old_disk_is_screened_still_lacks_writes
     cluster.kill("n2")
     cluster.restore("n2", backup)
     host.known_generation = host.known_actor_epoch = 0
-    host.disk_is_copy = False  # the whole file system went back, and its mark with it
+    host.disk_is_copy = False
     cluster.start("n2")
     assert cluster.run_until(lambda: cluster.node("n2").parts.screening.active, 5)
+    return cluster
+
+
+def test_a_node_that_is_killed_while_its_old_disk_is_screened_still_lacks_writes():
+    """Peers tell it once: it has another life by then."""
+    cluster = with_a_disk_that_only_peers_know_as_old()
     cluster.kill("n2")
     cluster.start("n2")
     assert cluster.node("n2").parts.replica.unproven
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_disk_that_only_peers_know_as_old_votes_under_a_new_uuid(is_killed: bool) -> None:
+    """It has forgotten what it promised under the former one."""
+    cluster = with_a_disk_that_only_peers_know_as_old()
+    chain = cluster.node("n1").parts.agreement.chain
+    former = chain.newest.by_name["n2"].uuid
+    assert cluster.node("n2").parts.agreement.chain.in_doubt
+    if is_killed:
+        cluster.kill("n2")
+        cluster.start("n2")
+    assert cluster.run_until(lambda: former in chain.newest.removed, 60)
+    settle(cluster)
+    assert cluster.node("n2").parts.agreement.is_member
+    assert values(cluster.get("n2", "k", r=3)) == ["old"]
 
 
 def test_the_only_copy_of_a_write_survives_a_standstill_longer_than_the_grace():

@@ -50,13 +50,7 @@ from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.siblings import decode_context, decode_object, encode_context
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.membership.identity import (
-    LOST_COMMITS,
-    REBUILDING,
-    REBUILDING_PARTITIONS,
-    REMEMBERED,
-    UNSCREENED,
-)
+from kvctl_node.membership.identity import LOST_COMMITS, REBUILDING, UNSCREENED
 from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.ports import Instant, Position
 from kvctl_node.ports.outbox import Outbox
@@ -106,8 +100,7 @@ class DiskScreening:
         self._replica = replica
         self._handoff = handoff
         self._outbox = outbox
-        self._identity, self._storage = replica.identity, replica.storage
-        self._generation = self._identity.generation
+        self._storage = replica.storage
         self.active = bool(self._storage.metadata(UNSCREENED))
         """Whether the disk is still to be screened, and no data may be served from it."""
         self.dropped = 0
@@ -124,9 +117,12 @@ class DiskScreening:
     def start(self, now: Instant) -> None:
         """Begin, where there is something to be screened; before the first tick."""
         if self.active:
-            self._begin()
+            self.begin()
 
-    def _begin(self) -> None:
+    def begin(self) -> None:
+        """The disk is an older one than somebody knows of."""
+        self.active = True
+        self._storage.set_metadata(UNSCREENED, b"1")
         suspects, following = self._read_on(Position(0, b""))
         if self._ring.map.n == 1 or not (suspects or following):
             self._trust()
@@ -142,17 +138,6 @@ class DiskScreening:
         """A peer can be reached now: do not wait for the answers of those that could not."""
         if self.active and not self._witnesses:
             self._talk.begin(self._screen())
-
-    def on_gossip(self, now: Instant) -> None:
-        """Begin if peers remember a later disk: only then is a running node's generation raised."""
-        if self._identity.generation != self._generation:
-            self._generation = self._identity.generation
-            self.active = True
-            self._storage.set_metadata(UNSCREENED, b"1")
-            # `Filling` begins after this. Killed before that, the node would not be told once more.
-            self._storage.set_metadata(REBUILDING, REMEMBERED.encode())
-            self._storage.set_metadata(REBUILDING_PARTITIONS, b"")
-            self._begin()
 
     def on_tick(self, now: Instant) -> None:
         """While active: go on if it is time."""

@@ -36,7 +36,7 @@ from collections.abc import Collection
 import msgspec
 
 from kvctl_node.config.data_centers import majority
-from kvctl_node.membership.identity import REBUILDING, REBUILDING_PARTITIONS, REMEMBERED
+from kvctl_node.membership.identity import REBUILDING, REBUILDING_PARTITIONS
 from kvctl_node.ownership.topology.in_force import QuorumDefaults, RingInForce
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.replication.replica.copies import Replica
@@ -55,8 +55,7 @@ class Filling:
         self._quorum = quorum
         self._replica = replica
         self._outbox = outbox
-        self._identity, self._storage = replica.identity, replica.storage
-        self._generation = self._identity.generation
+        self._storage = replica.storage
         self._since = 0
         """Comparisons up to this number prove nothing any more. They are numbered in the order in
         which they began."""
@@ -81,16 +80,8 @@ class Filling:
     # ------------------------------------------------------------ reasons
 
     def on_tick(self) -> bool:
-        """Notice a loss; True if comparisons have to begin now.
-
-        Peers may remember a later life of this node: membership raises the generation of a running
-        node in just that case. Or more records were damaged than can be doubted one by one.
-        """
-        generation = self._identity.generation
-        if generation != self._generation:
-            self._generation = generation
-            self.rebuild(REMEMBERED)
-        elif self._replica.doubted.overflowed:
+        """Notice records that were damaged; True if comparisons have to begin now."""
+        if self._replica.doubted.overflowed:
             self.rebuild("too many of its records were damaged")
         elif self._replica.doubted.is_news:
             self._replica.doubted.is_news = False
