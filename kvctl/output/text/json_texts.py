@@ -14,7 +14,8 @@ at the start of files that were joined, and other encodings of Unicode are no ob
 
 **Damage stays where it is.** An object ends with its last bracket. One that lacks a bracket would
 take all that follows for its own; it ends where a line begins as it did, with as many blanks before
-the bracket. What belongs to no object is told as well, line by line.
+the bracket. In a list such a line may also be an item, as where nothing is indented: then it counts
+only if the object turns out to have no end. What belongs to no object is told too, line by line.
 """
 
 from __future__ import annotations
@@ -40,10 +41,11 @@ _BETWEEN = re.compile(rb"(?:[\s,\]}\x1e]|\xef\xbb\xbf|\[(?=\s*(?:[{\]]|\Z)))*")
 """What may stand between two objects: also the mark of JSON text sequences, which `jq --seq`
 writes, and what is left of a damaged one."""
 _TOKEN = re.compile(
-    rb'"[^"\\\n]*+(?:\\.[^"\\\n]*+)*+(?P<closed>"?)|[{}]|\n(?P<indent>[ \t]*),?(?={)'
+    rb'"[^"\\\n]*+(?:\\.[^"\\\n]*+)*+(?P<closed>"?)|[][{}]|\n(?P<indent>[ \t]*),?(?={)'
 )
 """A string, a bracket, or the beginning of a line that may be that of the next object."""
 _OPENS = {b"{": 1, b"}": -1}
+_OPENS_LIST = {b"[": 1, b"]": -1}
 _whole = msgspec.json.Decoder(msgspec.Raw)
 
 
@@ -97,7 +99,9 @@ class _Held:
         """After a text that was too long."""
         self._scanned = 0
         """So much of the object is known, and how many brackets are open there."""
-        self._open = 0
+        self._open = self._open_lists = 0
+        self._end_if_damaged = 0
+        """The first line in it that began as it did, and was taken for an item of a list."""
 
     @property
     def is_empty(self) -> bool:
@@ -123,8 +127,8 @@ class _Held:
             size = len(self._bytes)
             end = self._end() if self._bytes.startswith(b"{") else self._bytes.find(b"\n") + 1
             if not end and (is_end or size > self._bytes_max):
-                self._skips_line = not self._bytes.endswith(b"\n")
-                end = size
+                end = self._end_if_damaged or size
+                self._skips_line = not self._bytes.endswith(b"\n", 0, end)
             if not end:
                 return
             line, text = self._line, bytes(self._bytes[:end])
@@ -141,7 +145,7 @@ class _Held:
         blanks = bytes(before[before.rfind(b"\n") + 1 :])
         self._indent = b"" if blanks.strip(b" \t") else blanks
         del self._bytes[:end]
-        self._scanned = self._open = 0
+        self._scanned = self._open = self._open_lists = self._end_if_damaged = 0
 
     def _end(self) -> int:
         """Where the object ends, or the next one begins; 0 if that is not yet known."""
@@ -149,8 +153,12 @@ class _Held:
             if token["closed"] == b"" and self._bytes.find(b"\n", token.end()) < 0:
                 return 0  # the rest of the string is still to come
             if token["indent"] == self._indent:
-                return token.start() + 1
+                self._end_if_damaged = self._end_if_damaged or token.start() + 1
+                before = self._bytes[self._scanned - 1 : token.end()].rstrip()
+                if self._open_lists <= 0 or not before.endswith((b"[", b",")):
+                    return self._end_if_damaged
             self._open += _OPENS.get(token[0], 0)
+            self._open_lists += _OPENS_LIST.get(token[0], 0)
             self._scanned = token.end()
             if not self._open:
                 return self._scanned

@@ -43,6 +43,8 @@ A, B, C = {"k": "a"}, {"k": "b", "more": [{"k": 1}]}, {"k": "c"}
         ('\x1e{"k":"a"}\n\x1e{"k":"c"}\n', [(1, A), (2, C)]),
         ('\ufeff{"k":"a"}\n\ufeff[{"k":"c"}]\n', [(1, A), (2, C)]),
         ('{"k":"a"}\r{"k":"c"}\r', [(1, A), (1, C)]),
+        (json.dumps([B, C], indent=0), [(2, B), (10, C)]),
+        ('{"k":[\n{"k":"a"},\n{"k":"c"}\n,{"k":"a"}]}', [(1, {"k": [A, C, A]})]),
     ],
 )
 def test_each_layout_gives_the_same_objects(text: str, expected: list[object]) -> None:
@@ -60,6 +62,7 @@ def test_each_layout_gives_the_same_objects(text: str, expected: list[object]) -
         ('{\n  "k": {\n    "k": 1\n{\n  "k": "c"\n}\n', [(1, '{\n  "k": {\n    "k": 1'), (4, C)]),
         ('{"k":"a",\n,{"k":"c"}\n,{"k":"a"}\n', [(1, '{"k":"a",'), (2, C), (3, A)]),
         ('[{"k":"a",{"k":"a"},\n{"k":"c"}]', [(1, '{"k":"a",{"k":"a"},'), (2, C)]),
+        ('[{"k":[\n{"k":"c"},\n{"k":"a"}]', [(1, '{"k":['), (2, C), (3, A)]),
         ('{"k":[1}\n{"k":"c"}\n', [(1, '{"k":[1}'), (2, C)]),
         ('{"k":"a"}\n# more\n{"k":"c"}\n', [(1, A), (2, "# more"), (3, C)]),
         ('[[1, 2],\n[3]]\n{"k":"c"}', [(1, "[[1, 2],"), (2, "[3]]"), (3, C)]),
@@ -80,7 +83,7 @@ VALUES = st.recursive(
 @pytest.mark.slow
 @given(
     st.lists(st.dictionaries(st.text(), VALUES), max_size=5),
-    st.sampled_from([None, 1, 2]),
+    st.sampled_from([None, 0, 1, 2]),
     st.booleans(),
     st.sampled_from(["utf-8", "utf-8-sig", "utf-16"]),
 )
