@@ -14,6 +14,8 @@ import hashlib
 import sqlite3
 from typing import TYPE_CHECKING
 
+from kvctl.cli.commands.data.records.loading import DOUBTS_MORE
+
 if TYPE_CHECKING:
     from kvctl.client import Client, Pending
 
@@ -47,9 +49,12 @@ class Comparison:
         self._file.execute("DELETE FROM sent WHERE key = ?", (key,))
 
     def compare(self, client: Client, in_flight: int) -> None:
-        """Read every key back."""
+        """Read every key back. After a long row of failures the others count as unread."""
+        failures = 0
 
         def on_read(pending: Pending) -> None:
+            nonlocal failures
+            failures = 0 if pending.error is None else failures + 1
             if pending.error is not None:
                 self.unread += 1
                 return
@@ -64,8 +69,11 @@ class Comparison:
 
         with client.batch(in_flight) as batch:
             self._keep()
-            for (key,) in self._file.execute("SELECT key FROM sent"):
+            keys = self._file.execute("SELECT key FROM sent")
+            for (key,) in keys:
                 batch.get(key, on_done=on_read)
+                if failures > in_flight + DOUBTS_MORE:
+                    self.unread += sum(1 for _ in keys)
 
     def _hash_sent(self, key: bytes) -> object:
         return self._file.execute("SELECT hash FROM sent WHERE key = ?", (key,)).fetchone()[0]

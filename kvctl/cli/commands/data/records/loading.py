@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 from kvctl.cli.commands.data.records.record_lines import LINE_BYTES_MAX, LoadedRecord, parse_record
 from kvctl.cli.failures import print_error_document
@@ -33,6 +33,10 @@ class Fate:
 class Loader:
     """Submits records to a batch and counts what became of them."""
 
+    silent: ClassVar[tuple[type[StoreError], ...]] = (IndeterminateError,)
+    """Errors of which a long row means that the store is gone."""
+    silent_hint = "kvctl status and kvctl faults may say why."
+
     def __init__(self, *, json: bool, in_flight: int, w: int | None = None) -> None:
         self.in_flight = in_flight
         """Requests under way at once."""
@@ -51,7 +55,7 @@ class Loader:
         self._json = json
         self._w = w
         self._doubts = 0
-        """Writes in a row of whose fate nobody knows."""
+        """Writes in a row that ended with one of `silent`."""
         self._named = 0
         self._silences: set[str] = set()
         """Messages about writes without an answer, each printed once."""
@@ -95,11 +99,10 @@ class Loader:
     def on_done(self, number: int, key: str, fate: Fate, pending: Pending) -> None:
         """A version has its answer, or none."""
         error = pending.error
-        self._doubts = self._doubts + 1 if isinstance(error, IndeterminateError) else 0
+        self._doubts = self._doubts + 1 if isinstance(error, self.silent) else 0
         if self._doubts > self.in_flight + DOUBTS_MORE and self.unreachable is None:
             self.unreachable = ClusterUnreachableError(
-                "no write is acknowledged any more.",
-                hint="kvctl status and kvctl faults may say why.",
+                "no write is acknowledged any more.", hint=self.silent_hint
             )
         if error is None:
             fate.stored += 1

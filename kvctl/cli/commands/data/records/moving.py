@@ -19,7 +19,7 @@ from kvctl.experiments.check.targets.target import Asked
 from kvctl.output.documents.data import DefinitionDocument
 from kvctl.output.terminal.output import Table, one_line
 from kvctl.output.text.command_lines import kvctl_command
-from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
     from kvctl.cli.invocation import Invocation
@@ -58,6 +58,9 @@ def define(run: Invocation, client: Client, *, dry_run: bool) -> None:
 
 class Mover(Loader):
     """Loads records into another store, and compares."""
+
+    silent = (IndeterminateError, UnavailableError)  # also a connection that is refused
+    silent_hint = "load the records again once the store takes writes."
 
     def __init__(self, *, json: bool, in_flight: int, merge: str | None) -> None:
         """`merge`: a shell command that makes one value of siblings."""

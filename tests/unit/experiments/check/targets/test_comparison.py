@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from typing import cast
 
+import pytest
+
 from kvctl.cli.commands.data.records.comparison import KEPT_AT_ONCE, Comparison
 from kvctl.client import Client
+from kvctl.experiments.check.targets import store_client
 from kvctl.experiments.check.targets.store_client import StoreClient
-from tests.unit.experiments.check.memory_target import MemoryTarget
+from kvctl_node.errors import UnavailableError
+from tests.cli.cli_run import Command
+from tests.unit.experiments.check.memory_target import MemoryStore, MemoryTarget
 
 
 def test_keys_that_are_missing_or_have_another_value_are_told_from_those_as_sent() -> None:
@@ -31,11 +36,27 @@ def test_keys_that_are_missing_or_have_another_value_are_told_from_those_as_sent
     assert (sent.differ, sent.unread) == (2, 0)
 
 
-def test_keys_of_a_store_that_is_down_are_neither_equal_nor_different() -> None:
-    sent, target = Comparison(), MemoryTarget()
-    sent.note(b"k", b"v")
-    target.is_down = True
-    client = cast(Client, StoreClient(target))
-    with client:
-        sent.compare(client, in_flight=1)
-    assert (sent.equal, sent.differ, sent.unread) == (0, 0, 1)
+@pytest.mark.parametrize(
+    ("dies_at", "code", "told"),
+    [
+        (10, 5, "no write is acknowledged any more."),
+        (1000, 1, "read back: 0 keys are there as sent; 1000 could not be read."),
+    ],
+)
+def test_a_store_that_dies_is_not_asked_for_every_other_record(
+    dies_at: int, code: int, told: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    asked: list[str] = []
+
+    def ask(store: MemoryStore, key: str, value: bytes | None = None) -> None:
+        asked.append(key)
+        if len(asked) > dies_at:
+            raise UnavailableError("connection refused.")
+
+    monkeypatch.setattr(MemoryStore, "write", ask)
+    monkeypatch.setattr(MemoryStore, "read", ask)
+    monkeypatch.setattr(store_client, "target_at", lambda *_: MemoryTarget())
+    records = b"".join(b'{"key":"k%d","value":"v"}\n' % number for number in range(1000))
+    done = Command(monkeypatch)("load", "--target", "redis://", "--in-flight", "1", stdin=records)
+    assert (done.code, told in done.stderr) == (code, True)
+    assert len(asked) < dies_at + 20
