@@ -15,7 +15,7 @@ is on disk, so many `Cluster`s, in many processes, may be the same one.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -39,7 +39,12 @@ from kvctl.cluster.processes.temporary_home import TemporaryHome
 from kvctl.cluster.replicas.replicas import Replicas
 from kvctl.cluster.settings.applying import change_settings
 from kvctl.cluster.settings.up_options import UpOptions
-from kvctl.cluster_directory import ClusterDirectory, cluster_directory, home_directory
+from kvctl.cluster_directory import (
+    ClusterDirectory,
+    cluster_directories,
+    cluster_directory,
+    home_directory,
+)
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.output.documents.cluster import DownDocument, GatewayDocument
@@ -133,7 +138,7 @@ class Cluster:
         """Make and start the cluster, as far as need be; what `with` does first. Raises as `up`."""
         if not self._lasts:
             assert self._temporary is None, "the cluster was started already"
-            self._temporary = TemporaryHome(self.name)
+            self._temporary = TemporaryHome()
             self._home = self._temporary.path
         try:
             self.up(self._options)
@@ -171,9 +176,11 @@ class Cluster:
         if not self._lasts and (temporary is None or not temporary.is_ours):
             return
         try:
-            self.down(purge=True)
-        except ClusterNotFoundError:
-            pass  # it was never made, or was taken down already
+            # Others may have been made in its temporary home, which goes with it.
+            others = [] if temporary is None else cluster_directories(temporary.path)
+            for directory in (self.directory, *(one for one in others if one.name != self.name)):
+                with suppress(ClusterNotFoundError):  # never made, or taken down already
+                    take_down(directory, self._caller, purge=True, grace_s=GRACE_S)
         finally:
             if temporary is not None:
                 temporary.remove()

@@ -2,7 +2,7 @@
 
 At a normal end its owner removes it. After a SIGKILL nobody could, so each has a watchdog: a shell
 that reads from a pipe whose other end only the owner has. When that is gone, the pipe ends, and the
-shell types `kvctl down --purge`. After a normal end there is nothing left to do.
+shell types `kvctl down --purge` for each cluster. After a normal end there is nothing left to do.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ from kvctl.client.ownership import tell_of_fork
 _WATCHDOG = """
 while read -r _; do :; done
 if [ -d "$KVCTL_HOME" ]; then
-    "$0" -P -m kvctl -c "$1" down --purge
+    for cluster in "$KVCTL_HOME"/clusters/*/; do
+        "$0" -P -m kvctl -c "$(basename "$cluster")" down --purge
+    done
     rm -rf "$KVCTL_HOME"
 fi
 """
@@ -28,11 +30,10 @@ fi
 class TemporaryHome:
     """Made at once; belongs to this process, and not to those that it forks."""
 
-    def __init__(self, cluster: str) -> None:
-        """`cluster`: the name of the one that it is for."""
+    def __init__(self) -> None:
         self.path = Path(tempfile.mkdtemp(prefix="kvctl-")).resolve()
         self._owner = os.getpid()
-        self._watchdog: subprocess.Popen[bytes] | None = _start_watchdog(self.path, cluster)
+        self._watchdog: subprocess.Popen[bytes] | None = _start_watchdog(self.path)
         tell_of_fork(self)
 
     @property
@@ -56,9 +57,9 @@ class TemporaryHome:
             self._watchdog = None
 
 
-def _start_watchdog(home: Path, cluster: str) -> subprocess.Popen[bytes]:
+def _start_watchdog(home: Path) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
-        ["sh", "-c", _WATCHDOG, sys.executable, cluster],
+        ["sh", "-c", _WATCHDOG, sys.executable],
         env={**os.environ, "KVCTL_HOME": str(home)},
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,

@@ -110,6 +110,9 @@ with kvctl.Cluster(nodes=1) as cluster:
         client.put("k", "child")
         sys.exit()  # which leaves the block
     os.wait()
+    second = kvctl.Cluster(nodes=1, name="second", home=cluster.home)
+    second.start_all()
+    second.pause()  # so it does not end by itself when its directory is gone
     print(cluster.home, client.get("k").value.decode(), flush=True)
     if os.fork() == 0:
         os.read(0, 1)  # lives on
@@ -126,15 +129,27 @@ def test_a_cluster_ends_with_the_process_that_made_it_and_not_with_its_children(
     ) as owner:
         assert owner.stdout is not None
         path, value = owner.stdout.readline().split()
-        home = Path(path)
+        home, names = Path(path), ("local", "second")
         try:
             assert (value, owner.wait()) == ("child", -signal.SIGKILL)
             assert home.name.startswith("kvctl-")
             eventually(lambda: not home.exists())
-            assert process_count(home / "clusters" / "local") == 0
+            assert [process_count(home / "clusters" / name) for name in names] == [0, 0]
         finally:
-            if home.exists():
-                Cluster(name="local", home=home).down(purge=True)
+            for name in names:
+                if process_count(home / "clusters" / name):
+                    Cluster(name=name, home=home).down(purge=True)
+
+
+def test_all_clusters_of_a_temporary_home_end_with_it() -> None:
+    with Cluster(nodes=1) as first:
+        second = Cluster(nodes=1, name="second", home=first.home)
+        second.start_all()
+        second.pause()
+    try:
+        assert process_count(second.directory.path) == 0
+    finally:
+        second.remove()
 
 
 FOREGROUND = """
