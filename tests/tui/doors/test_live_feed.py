@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 import time
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from kvctl.cluster.cluster import Cluster
@@ -178,6 +181,24 @@ def test_events_have_nodes_asked_before_the_next_round(
         await asyncio.to_thread(lambda: cluster.set_quorum(r=2))
 
     watch(cluster, scenario)
+
+
+def test_events_are_seen_on_a_second_host_without_the_files_of_the_nodes(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    there = Cluster(name=cluster.name, home=tmp_path)
+    shutil.copytree(cluster.directory.keys, there.directory.keys)
+    there.directory.write_format()
+    there.directory.save(msgspec.structs.replace(cluster.config, made_at=""))
+
+    async def scenario(watcher: Watcher) -> None:
+        async with asyncio.timeout(DEADLINE_S):
+            # Nothing tells when a subscription has begun.
+            while not any(one.kind == "fault_set" for one in watcher.view.events):
+                await asyncio.to_thread(cluster.link, "n1>n2", delay_ms=1)
+                await asyncio.to_thread(cluster.heal)
+
+    watch(there, scenario)
 
 
 def test_hints_and_quorum_of_the_nodes_are_seen(cluster: Cluster) -> None:

@@ -109,8 +109,8 @@ def _node(view: ClusterView, verb: str, *words: str) -> Action:
             return change_members()
         case ("add", "--dc", center):
             return change_members(dc=center)
-        case ("rm", name) if len(_nodes(view, [name])) == 1:
-            return change_members(*_nodes(view, [name]))
+        case ("rm", name) if len(named := _nodes(view, [name])) == 1:
+            return change_members(*named)
     raise _misused("node")
 
 

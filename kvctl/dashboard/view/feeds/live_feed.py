@@ -4,8 +4,9 @@ Each node has its own coroutine, so a node that hangs does not delay the others.
 node are in one frame, with one deadline. If a node does not answer, a thread looks up its process;
 once in its life also if it answers, because only its command line tells its version.
 Events are read where the nodes write them down, as `kvctl events` does; so the feed begins with the
-last ones before it. One about the state of a node makes the feed ask that node at once. `pace` says
-how often it asks otherwise.
+last ones before it. A second host does not have those files, and subscribes to the nodes. An event
+about the state of a node makes the feed ask that node at once. `pace` says how often it asks
+otherwise.
 
 The feed changes nothing in the cluster. It opens and closes all its sockets inside `run`.
 """
@@ -14,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
 from operator import attrgetter
 from pathlib import Path
@@ -24,7 +25,7 @@ import msgspec
 import zmq
 import zmq.asyncio
 
-from kvctl.client.node_sockets import NodeSockets
+from kvctl.client.node_sockets import NodeSockets, Socket
 from kvctl.cluster.observe.node_files import NodeFiles
 from kvctl.cluster_directory import ClusterDirectory, cluster_directory
 from kvctl.dashboard.view.feeds.feed import Clock, FeedError, FeedKind, Sink
@@ -124,17 +125,19 @@ class LiveFeed:
 
     async def _observe(self, config: ClusterConfig, sink: Sink) -> ClusterConfig:
         """Observe these nodes until the cluster has others. Returns the new configuration."""
+        far = () if config.made_at else config.nodes  # a second host does not note where it is
         # A connection with each node, and its file.
-        allow_open_files(client_files(2 * len(config.nodes)), "the dashboard")
+        allow_open_files(client_files(2 * len(config.nodes) + len(far)), "the dashboard")
         sockets = NodeSockets(self._directory.keys)
         opened = [_open(sockets, one) for one in config.nodes]
+        subscriptions = [_subscribe(sockets, one) for one in far]
         self._wake = {spec.name: asyncio.Event() for spec in config.nodes}
         if config.cluster_id != self._cluster_id:
             self._cluster_id, self._operations = config.cluster_id, {}
         watching = asyncio.ensure_future(self._until_other_nodes(config))
         tasks = [
             watching,
-            asyncio.ensure_future(self._follow(sink)),
+            asyncio.ensure_future(self._follow(subscriptions, sink)),
             *(
                 asyncio.ensure_future(self._ask_for_ever(spec, socket, sink))
                 for spec, socket in zip(config.nodes, opened, strict=True)
@@ -293,14 +296,15 @@ class LiveFeed:
 
     # ------------------------------------------------------------ following
 
-    async def _follow(self, sink: Sink) -> None:
-        """Tell what the nodes write down, from the last events before this on."""
+    async def _follow(self, subscriptions: Sequence[Socket], sink: Sink) -> None:
+        """Tell what the nodes write down, from the last events before this on, and what they
+        publish. The view takes an event once, however often it comes."""
         files = NodeFiles(self._directory, EVENT_FILE)
         await asyncio.sleep(FOLLOW_INTERVAL_S)
         # In a thread, because the files may be long. Later a thread costs more than the reading.
         events = await asyncio.to_thread(new_events, files)
         while True:
-            for event in events:
+            for event in merge(events, *map(_published, subscriptions), key=attrgetter("at_ms")):
                 self._wake_for(event)
                 sink.observe(event)
             await asyncio.sleep(FOLLOW_INTERVAL_S)
@@ -322,6 +326,14 @@ def new_events(files: NodeFiles) -> list[NodeEvent]:
     return list(merge(*each, key=attrgetter("at_ms")))
 
 
+def _published(socket: Socket) -> Iterator[NodeEvent]:
+    """The last events that a node has sent since the last call."""
+    lines = []
+    while socket.poll(0):
+        lines.append(socket.recv_multipart()[-1])
+    return _last_events(lines)
+
+
 def _last_events(lines: Iterable[bytes]) -> Iterator[NodeEvent]:
     """Those about single writes are left out: they are many, and operations show them."""
     others = (line for line in lines if not any(kind in line for kind in _ABOUT_WRITES))
@@ -334,6 +346,13 @@ def _open(sockets: NodeSockets, node: NodeSpec) -> zmq.asyncio.Socket:
     socket.setsockopt(zmq.RECONNECT_IVL_MAX, RECONNECT_MAX_MS)
     socket.connect(node.client_endpoint)
     return zmq.asyncio.Socket.from_socket(socket)
+
+
+def _subscribe(sockets: NodeSockets, node: NodeSpec) -> Socket:
+    socket = sockets.open(node.name, kind=zmq.SUB, reconnect_ms=RECONNECT_MAX_MS)
+    socket.subscribe(b"")
+    socket.connect(node.event_endpoint)
+    return socket
 
 
 def _decoded(frame: bytes) -> list[ClientReply]:
