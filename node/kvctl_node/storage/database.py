@@ -9,6 +9,10 @@ with `locking_mode=EXCLUSIVE`:
 * the index of the write-ahead log lives in ordinary memory and no file lock is taken per
   transaction, which makes a small commit twice as quick (measured: 6 instead of 13 µs).
 
+That lock is a POSIX lock, which a process loses when it closes *any* descriptor of the file. So
+nothing else in the process may open `data.sqlite` while it is held. Without the lock, a program
+that looks into the database takes itself for its last user, and removes the write-ahead log.
+
 Write-ahead log: automatic checkpoints are off, since one would land inside some turn's commit.
 Housekeeping runs them between turns, after the background thread has synced the log, which halves
 the stall (measured for 4 MiB: 8 ms becomes 4).
@@ -118,12 +122,13 @@ class Database:
         """Statements that belong to the turn, each with its values; the next commit runs them."""
         with ExitStack() as unfinished:
             unfinished.callback(self.connection.close)
+            write_version = _write_version(path)  # before the first statement takes the lock
             self._configure(durability)
             _, frames, _ = self.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
             self.lost_its_tail = frames >= 0 and has_unreplayed_commits(self.wal_path, frames)
             """Whether the write-ahead log was damaged, and replayed only up to there."""
             self.format: int = self.execute("PRAGMA user_version").fetchone()[0]
-            self._check(formats)
+            self._check(formats, write_version)
             unfinished.pop_all()
 
     def _configure(self, durability: str) -> None:
@@ -143,7 +148,7 @@ class Database:
         ):
             self.execute(f"PRAGMA {pragma}")
 
-    def _check(self, formats: Collection[int]) -> None:
+    def _check(self, formats: Collection[int], write_version: int) -> None:
         is_new = not (
             self.format or self.execute("SELECT count(*) FROM sqlite_master").fetchone()[0]
         )
@@ -156,9 +161,8 @@ class Database:
         verdict = self.execute("PRAGMA quick_check(1)").fetchone()[0]
         if verdict != "ok":
             raise CorruptRecordError(f"{self.path} is damaged: {verdict.splitlines()[-1]}.")
-        with self.path.open("rb") as file:
-            if file.read(_WRITE_VERSION_AT + 1)[-1] > _WRITE_VERSION:
-                raise CorruptRecordError(f"{self.path} is damaged: its header forbids to write it.")
+        if write_version > _WRITE_VERSION:
+            raise CorruptRecordError(f"{self.path} is damaged: its header forbids to write it.")
         if is_new:
             schema = table_sql(_SCHEMA)
             self.connection.executescript(
@@ -194,6 +198,13 @@ class Database:
             self.connection.close()
         except sqlite3.Error as error:
             raise storage_error(error, f"closing {self.path}") from error
+
+
+def _write_version(path: Path) -> int:
+    """What the header says; 0 in a new file. Raises `OSError`."""
+    with path.open("rb") as file:
+        file.seek(_WRITE_VERSION_AT)
+        return int.from_bytes(file.read(1))
 
 
 def table_sql(sql: str) -> str:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import errno
 import random
 import sqlite3
+import subprocess
+import sys
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -19,6 +21,7 @@ from kvctl_node.storage.engine import SqliteStorageEngine
 from tests.unit.node.storage.stores import (
     CONFIG,
     fill,
+    flush,
     flushed,
     holds,
     open_engine,
@@ -51,6 +54,33 @@ def test_a_directory_in_use_or_of_other_partitions_is_refused_and_left_unlocked(
         SqliteStorageEngine.open(tmp_path / "deep" / "data", CONFIG, partitions=16)
     open_engine(tmp_path / "deep" / "data").close()
     assert (tmp_path / "deep" / "data").stat().st_mode & 0o777 == 0o700
+
+
+LOOK_INTO = """
+import sqlite3, sys
+database = sqlite3.connect(sys.argv[1], timeout=0)
+database.execute("SELECT * FROM log").fetchall()
+database.close()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_new", [True, False])
+def test_another_program_cannot_open_the_database_and_take_its_log_away(
+    store: Path, is_new: bool
+) -> None:
+    """Whoever closes a database as its last user removes the write-ahead log."""
+    directory = store / "new" if is_new else store
+    engine = open_engine(directory)
+    engine.sync()
+    fill(engine, range(100, 110))
+    flush(engine)
+    engine.database.checkpoint()
+    line = [sys.executable, "-c", LOOK_INTO, str(directory / "data.sqlite")]
+    other = subprocess.run(line, capture_output=True, text=True, check=False)
+    assert engine.database.wal_path.exists()
+    assert "database is locked" in other.stderr
+    engine.close()
 
 
 @pytest.mark.parametrize(("durability", "synchronous"), [("os", 1), ("fsync", 2)])
