@@ -3,6 +3,7 @@
 To end a ZeroMQ context blocks until all its sockets are closed. Python's garbage collector may
 finalise the context before its sockets, and would then block for ever. So this class keeps all
 sockets, and closes them in the right order: when `close` is called, or when it is collected itself.
+Ctrl-c may come at any moment, so a socket is kept from before it opens until after it has closed.
 
 Nothing is closed when the process exits, because other threads may still use their sockets, and the
 system closes them anyway. A forked child cannot use the sockets of its parent: it begins anew.
@@ -11,6 +12,7 @@ system closes them anyway. A forked child cannot use the sockets of its parent: 
 from __future__ import annotations
 
 import weakref
+from itertools import count
 from pathlib import Path
 
 import zmq
@@ -22,6 +24,7 @@ Context = zmq.Context[Socket]
 
 SOCKETS_MAX = 1 << 14
 """Of one context: three for each node. ZeroMQ's default, 1023, ends at 341 nodes."""
+_monitor_numbers = count()
 
 
 class NodeSockets:
@@ -55,8 +58,9 @@ class NodeSockets:
         connects again by itself, -1 for never.
         """
         server = self._public_key(node)
-        socket = self._context.socket(kind)
+        socket = zmq.Socket.__new__(zmq.Socket)
         self._monitor_of[socket] = None
+        zmq.Socket.__init__(socket, self._context, kind)
         socket.setsockopt(zmq.LINGER, 0)
         socket.setsockopt(zmq.IMMEDIATE, 1)
         socket.setsockopt(zmq.RECONNECT_IVL, reconnect_ms)
@@ -70,13 +74,18 @@ class NodeSockets:
 
     def monitor(self, socket: Socket, events: int) -> Socket:
         """A socket that receives these events of the connection; closed with the socket."""
-        monitor = socket.get_monitor_socket(events)
+        monitor = zmq.Socket.__new__(zmq.Socket)
         self._monitor_of[socket] = monitor
+        zmq.Socket.__init__(monitor, self._context, zmq.PAIR)
+        address = f"inproc://monitor-{next(_monitor_numbers)}"
+        monitor.connect(address)  # first: an event that nobody can receive would block
+        socket.monitor(address, events)
         return monitor
 
     def close(self, socket: Socket) -> None:
         """Close one socket; what it has not sent is dropped."""
-        _close(socket, self._monitor_of.pop(socket))
+        _close(socket, self._monitor_of[socket])
+        del self._monitor_of[socket]
 
     def close_all(self) -> None:
         """Close every socket and end the context. Idempotent."""
@@ -97,7 +106,7 @@ def _close_all(context: Context, monitor_of: dict[Socket, Socket | None]) -> Non
 
 
 def _close(socket: Socket, monitor: Socket | None) -> None:
-    if monitor is not None:
+    if monitor is not None and not monitor.closed:
         # In this order: an event for a monitor that is closed would block the context.
         socket.disable_monitor()
         monitor.close(0)

@@ -151,3 +151,33 @@ print(*(request.error for request in requests))
         *("IndeterminateError", "UnavailableError"),
         *("None", "None"),
     ]
+
+
+@pytest.mark.slow
+def test_sockets_are_closed_wherever_a_ctrl_c_came(cluster: ScriptedCluster) -> None:
+    """They are closed on the way out, while the traceback still holds what was half made."""
+    program = """
+import itertools, zmq
+from kvctl.client.node_sockets import NodeSockets
+
+def interrupt_at(place):
+    calls = itertools.count()
+    def on_event(frame, event, _):
+        if event in ("call", "return") and next(calls) == place:
+            raise KeyboardInterrupt
+    return on_event
+
+for place in itertools.count():
+    sockets, socket, monitor = NodeSockets(keys), None, None
+    sys.setprofile(interrupt_at(place))
+    try:
+        socket = sockets.open("n1")
+        monitor = sockets.monitor(socket, zmq.EVENT_ALL)
+        sockets.close(socket)
+        sys.setprofile(None)
+        break
+    except KeyboardInterrupt:
+        sockets.close_all()
+print(place)
+"""
+    assert int(run(cluster, program)) > 20
