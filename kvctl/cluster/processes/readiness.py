@@ -109,11 +109,14 @@ def missing_for_readiness(
 def missing_for_reads(config: ClusterConfig, snapshots: Snapshots) -> str:
     """The nodes being rebuilt, if reads have to wait for them; "" if not.
 
-    Only while all nodes run: with one that is down, the others cannot end it by themselves.
+    Only while all nodes run and no link is cut: otherwise they cannot end it by themselves.
     """
+    if len(snapshots) < len(config.nodes):
+        return ""
+    if any(one.transport.cut_peers for one in snapshots.values()):
+        return ""
     rebuilding = sorted(name for name in _members(snapshots) if snapshots[name].rebuilding)
-    quorum = config.quorum
-    if len(snapshots) < len(config.nodes) or len(rebuilding) <= quorum.n - quorum.r:
+    if len(rebuilding) <= config.quorum.n - config.quorum.r:
         return ""
     return f"{', '.join(rebuilding)} are being rebuilt, and reads wait for them"
 

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -18,8 +18,6 @@ from kvctl.errors import HomeError
 from kvctl_node.storage.formats import FORMAT_VERSION
 from tests.earlier.stores import expected, unpack
 
-Eventually = Callable[[Callable[[], object]], None]
-
 
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
@@ -30,12 +28,11 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     Cluster(name="shop", home=path).down(purge=True)
 
 
-def test_a_store_killed_under_a_partition_opens_whole(home: Path, eventually: Eventually) -> None:
+def test_a_store_killed_under_a_partition_opens_whole(home: Path) -> None:
     """Its machine went down since, so its nodes are rebuilt: that ends only after the healing."""
     told: list[str] = []
     cluster = Cluster(name="shop", home=home, caller=Caller(notify=told.append))
-    report = cluster.up(wait=False)
-    eventually(lambda: all(node.snapshot for node in cluster.status().nodes))
+    report = cluster.up()
     # On a slow machine notes of its progress stand before the last.
     assert told[-1] == (f"brought the data of n1, n2, n3, n4 from format 4 to {FORMAT_VERSION}.")
     notes = list(told)

@@ -21,7 +21,7 @@ from kvctl.cluster_directory import cluster_directory
 from kvctl.errors import PortTakenError, WaitTimeoutError
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_directory import EXIT_FILE
-from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
+from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot, TransportSnapshot
 
 NAMES = ("n1", "n2", "n3")
 PROCESSES = {name: ProcessIdentity(1, 0.0, f"nonce of {name}") for name in NAMES}
@@ -118,6 +118,12 @@ def test_reads_are_waited_for_while_fewer_than_r_nodes_can_vouch_for_a_key(
 
 def test_a_rebuild_is_not_waited_for_when_the_node_to_rebuild_from_is_down() -> None:
     snapshots = {name: NodeSnapshot(rebuilding="its disk was wiped") for name in ("n1", "n2")}
+    assert missing_for_reads(config_of(2), snapshots) == ""
+
+
+def test_a_rebuild_is_not_waited_for_across_a_link_that_is_cut() -> None:
+    snapshots = {name: NodeSnapshot(rebuilding="its machine went down") for name in NAMES}
+    snapshots["n1"].transport = TransportSnapshot(cut_peers=("n2",))
     assert missing_for_reads(config_of(2), snapshots) == ""
 
 
