@@ -54,7 +54,7 @@ PAGES = {
     "changes.md": ".github/CHANGELOG.md",
 }
 _LINK = re.compile(r"(!?)\[([^]]*)\]\((?!https?:|#)([^)]*)\)")
-_MANUAL = "kvctl/manual/topics"
+_MANUAL = "kvctl/cli/manual/topics"
 
 
 def run_kvctl(*words: str) -> str:

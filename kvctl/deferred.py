@@ -7,7 +7,7 @@ cluster's directory is gone.
 
 With the flag it sees a change of the members through instead, which a command did not wait for;
 with `--autoscale` it is one of the two processes of `kvctl.cluster.autoscale`, with `--gateway` it
-serves the clients of `kvctl.gateway`.
+serves the clients of `kvctl.cluster.gateway`.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from pathlib import Path
 from kvctl.cluster.autoscale.keeper import run_keeper
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.disk.locking import Caller
+from kvctl.cluster.gateway.server import run_gateway
 from kvctl.cluster_directory import ClusterDirectory
-from kvctl.gateway.server import run_gateway
 from kvctl_node.errors import StoreError
 
 _LOOK_S = 0.5

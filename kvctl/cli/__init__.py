@@ -20,4 +20,6 @@ need the same. The few exceptions name their reason, which the lint rule PLC0415
 `options` has those that several commands share, with the words that a shell completes for them.
 `help_text` is what `--help` prints, made from the same signatures. `habits` knows what people type
 who know other tools, and hints at the command meant.
+
+`manual` has the pages of `kvctl help`, and `demos` plays scenarios that are written in commands.
 """

@@ -79,17 +79,17 @@ Insight
     bench       experiment.bench      Measure throughput and latency, and verify what is read.
     lab         experiment.lab/open   Be the network and the clock of a cluster, step by step.
 Demos
-    demo        kvctl.demos.commands  Play a guided failure demo; without a name, list them.
-    run         kvctl.demos.commands  Play a scenario file.
+    demo        .demos.commands       Play a guided failure demo; without a name, list them.
+    run         .demos.commands       Play a scenario file.
 Help
-    help*       kvctl.manual.help     Read the manual: all topics, or one of them.
-    version*    kvctl.manual.help     Print the versions of the program, its data and its protocol.
+    help*       .manual.help          Read the manual: all topics, or one of them.
+    version*    .manual.help          Print the versions of the program, its data and its protocol.
 Shell
     completion* manage.completion/    Set up completion for bash, zsh or fish.
-    schema*     kvctl.manual.schemas  Print the JSON Schema of what a command prints with -o json.
+    schema*     .manual.schemas       Print the JSON Schema of what a command prints with -o json.
 """
-"""Name, module in `kvctl.cli.commands` (or its full name) and summary. A star: it changes nothing,
-whatever its options. A slash: it is a group."""
+"""Name, module in `kvctl.cli.commands` (with a dot: beside it) and summary. A star: it changes
+nothing, whatever its options. A slash: it is a group."""
 
 
 def _read(table: str) -> dict[str, dict[str, Entry]]:
@@ -100,8 +100,7 @@ def _read(table: str) -> dict[str, dict[str, Entry]]:
             continue
         name, place, summary = line.split(maxsplit=2)
         module, group, usual = place.partition("/")
-        if not module.startswith("kvctl."):
-            module = f"kvctl.cli.commands.{module}"
+        module = f"kvctl.cli{module}" if module.startswith(".") else f"kvctl.cli.commands.{module}"
         entry = Entry(module, summary, bool(group), usual, name.endswith("*"))
         section[name.rstrip("*")] = entry
     return sections

@@ -15,7 +15,7 @@ can be killed at any moment, and are found again. Whatever else kvctl remembers 
 
 `cluster` is the front door: one method for each thing that can be done to a cluster. It takes the
 lock, reads what is written down (`disk/held_state`), and calls the rest. `home` is about all
-clusters of a home directory.
+clusters of a home directory, and finds what crashes left behind.
 
 The way of one `up` (`lifecycle/bring_up`):
 
@@ -29,8 +29,8 @@ The way of one `up` (`lifecycle/bring_up`):
 
 The other folders: `members` adds and removes servers, `autoscale` does so as the load asks,
 `faults` breaks the network between them, and `replicas` brings the copies of keys together.
-`observe` reports facts, `doctor` finds what crashes left behind. `node_names` knows that `@b` means
-all nodes of a data center.
+`observe` reports facts, `gateway` lets clients of Redis in. `node_names` knows that `@b` means all
+nodes of a data center.
 
 Importing this package loads none of them: `kvctl.cluster_directory` is all that a quick `kvctl get`
 needs.

@@ -25,6 +25,7 @@ from kvctl.cluster.disk.held_state import HeldState, hold
 from kvctl.cluster.disk.locking import Caller
 from kvctl.cluster.disk.run_state import STOPPED
 from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected, Network
+from kvctl.cluster.gateway.settings import GatewaySettings
 from kvctl.cluster.lifecycle import beside, deferral, single_nodes
 from kvctl.cluster.lifecycle.bring_up import bring_up, take_down
 from kvctl.cluster.lifecycle.earlier_names import Supervisor
@@ -46,7 +47,6 @@ from kvctl.cluster_directory import (
     home_directory,
 )
 from kvctl.errors import ClusterNotFoundError
-from kvctl.gateway.settings import GatewaySettings
 from kvctl.output.documents.cluster import DownDocument, GatewayDocument
 from kvctl.output.documents.settings import QuorumChange
 from kvctl_node.config import ClusterConfig, QuorumConfig

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from kvctl.cli.manual.schemas import SCHEMAS, schema_of
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.observe.facts import NODE_STATES
-from kvctl.manual.schemas import SCHEMAS, schema_of
 from tests.cli.cli_run import Command
 
 jsonschema = pytest.importorskip("jsonschema", reason="a dev dependency: pip install -e .[dev]")

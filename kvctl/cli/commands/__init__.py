@@ -5,6 +5,6 @@
 * `observe/`: status, ring, gossip, hints, repair, logs, metrics, dashboard.
 * `experiment/`: faults, benchmarks, checks.
 
-`help` and `schema` live in `kvctl/manual`, `demo` and `run` in `kvctl/demos`, which know all
-commands.
+`help` and `schema` live in `kvctl/cli/manual`, `demo` and `run` in `kvctl/cli/demos`, which know
+all commands.
 """

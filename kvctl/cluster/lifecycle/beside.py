@@ -1,4 +1,4 @@
-"""The processes beside the nodes: the gateway (`kvctl.gateway`), and those of autoscaling.
+"""The processes beside the nodes: the gateway (`kvctl.cluster.gateway`), and those of autoscaling.
 
 They stop with the cluster. Killed, they stay dead until `kvctl up`, as a node does, and
 `kvctl status` and `kvctl doctor` say so.
@@ -15,6 +15,13 @@ from msgspec.structs import asdict
 
 from kvctl.cluster.autoscale.state import AutoscaleDocument, read_state
 from kvctl.cluster.disk.held_state import HeldState
+from kvctl.cluster.gateway.settings import (
+    HOST,
+    LOG_FILE,
+    GatewaySettings,
+    read_settings,
+    write_settings,
+)
 from kvctl.cluster.observe.ask_nodes import looks
 from kvctl.cluster.processes.node_processes import (
     ProcessIdentity,
@@ -25,13 +32,6 @@ from kvctl.cluster.processes.ports import check_port
 from kvctl.cluster.processes.spawn import spawn_deferred, start_autoscaling
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import NodeStartError, WaitTimeoutError
-from kvctl.gateway.settings import (
-    HOST,
-    LOG_FILE,
-    GatewaySettings,
-    read_settings,
-    write_settings,
-)
 from kvctl.output.documents.cluster import GatewayDocument
 from kvctl_node.config import ClusterConfig
 

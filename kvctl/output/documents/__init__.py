@@ -1,7 +1,7 @@
 """The JSON that commands print, as typed Structs: the contract with scripts.
 
-`kvctl schema` prints the JSON Schemas that `kvctl.manual.schemas` makes from them. Fields may be
-added, never renamed. One file for each subject:
+`kvctl schema` prints the JSON Schemas that `kvctl.cli.manual.schemas` makes from them. Fields may
+be added, never renamed. One file for each subject:
 
 * `data`: keys, their versions, `load` and `dump`; lines of events and logs.
 * `cluster`: clusters, nodes, members, what they believe of each other, who owns what.

@@ -86,7 +86,7 @@ def test_a_demo_that_lost_its_audience_before_the_verdict_is_undecided(
     def perform(*_: object, **__: object) -> None:
         raise ReaderGoneError
 
-    monkeypatch.setattr("kvctl.demos.commands.perform", perform)
+    monkeypatch.setattr("kvctl.cli.demos.commands.perform", perform)
     scenario = tmp_path / "short.toml"
     scenario.write_text(SCENARIO)
     assert kvctl("run", str(scenario))[::2] == (7, "")

@@ -13,10 +13,10 @@ import pytest
 import redis
 
 from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.gateway.settings import GatewaySettings
 from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle.beside import find_gateway
 from kvctl.errors import PortTakenError
-from kvctl.gateway.settings import GatewaySettings
 from kvctl_node.runtime.open_files import allow_connections
 
 CONNECTIONS = 2000

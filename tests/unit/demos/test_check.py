@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.demos.check import Check, Verdict, judge
-from kvctl.demos.variables import Variables
+from kvctl.cli.demos.claims.check import Check, Verdict, judge
+from kvctl.cli.demos.claims.variables import Variables
 from kvctl_node.errors import ConfigError
 
 DOCUMENT: dict[str, Any] = {

@@ -12,15 +12,15 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cli.app import main
-from kvctl.demos import performance
-from kvctl.demos.check import CheckResult, Verdict
-from kvctl.demos.command import CommandResult, run_here
-from kvctl.demos.rendering import command_line, output_lines
-from kvctl.demos.runner import Result
-from kvctl.demos.scenario import Scenario, parse_scenario
-from kvctl.demos.stage import Stage, home_set_to, standing_stage
-from kvctl.demos.telling.narrator import Narrator
-from kvctl.demos.variables import Variables
+from kvctl.cli.demos import performance
+from kvctl.cli.demos.claims.check import CheckResult, Verdict
+from kvctl.cli.demos.claims.variables import Variables
+from kvctl.cli.demos.command import CommandResult, run_here
+from kvctl.cli.demos.rendering import command_line, output_lines
+from kvctl.cli.demos.runner import Result
+from kvctl.cli.demos.scenario import Scenario, parse_scenario
+from kvctl.cli.demos.stage import Stage, home_set_to, standing_stage
+from kvctl.cli.demos.telling.narrator import Narrator
 from kvctl.errors import ClusterNotFoundError, ContradictionError
 from kvctl.output.terminal.output import Output, OutputFormat
 from kvctl.output.text.escaping import printable
@@ -72,7 +72,7 @@ def test_a_scenario_that_destroys_something_is_not_played_on_a_standing_cluster(
         name = "mine"
 
     config = parse_scenario(text.format("", 3, "sloppy"), source="s").cluster.to_config()
-    monkeypatch.setattr("kvctl.demos.stage.open_cluster", lambda name: (Directory, config))
+    monkeypatch.setattr("kvctl.cli.demos.stage.open_cluster", lambda name: (Directory, config))
     fits = parse_scenario(text.format("keys=['k']", 3, "sloppy"), source="s")
     stage = standing_stage(fits, "mine")
     assert stage.lives_on
@@ -98,7 +98,7 @@ def test_a_command_inside_this_process_leaves_the_streams_as_they_were() -> None
 
 
 def test_an_interrupted_command_interrupts_the_play(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kvctl.demos.command.main", lambda arguments: 130)
+    monkeypatch.setattr("kvctl.cli.demos.command.main", lambda arguments: 130)
     with pytest.raises(KeyboardInterrupt):
         run_here("c", ["ls"], b"")
 

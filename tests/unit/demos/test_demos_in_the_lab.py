@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.demos.check import Verdict
-from kvctl.demos.in_lab import run_of, runner_in
-from kvctl.demos.library import shipped_scenario
-from kvctl.demos.runner import Audience
+from kvctl.cli.demos.claims.check import Verdict
+from kvctl.cli.demos.in_lab import run_of, runner_in
+from kvctl.cli.demos.library import shipped_scenario
+from kvctl.cli.demos.runner import Audience
 
 PLAYED = (
     "clocks",

@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 from textual.app import App, ComposeResult
 
+from kvctl.cli.demos.claims.check import CheckResult, Verdict
+from kvctl.cli.demos.command import run_apart
+from kvctl.cli.demos.runner import Result
+from kvctl.cli.demos.scenario import parse_scenario
+from kvctl.cli.demos.telling.on_dashboard import StoryTeller, play_beside
 from kvctl.dashboard.tui.widgets.story_pane import GO_ON, UNDER_WAY, Story, StoryPane
-from kvctl.demos.check import CheckResult, Verdict
-from kvctl.demos.command import run_apart
-from kvctl.demos.runner import Result
-from kvctl.demos.scenario import parse_scenario
-from kvctl.demos.telling.on_dashboard import StoryTeller, play_beside
 from kvctl.errors import ClusterUnreachableError
 from tests.tui.dashboard_pilot import DEADLINE_S, Dashboard, busy_cluster, run_dashboard
 

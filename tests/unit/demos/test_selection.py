@@ -6,7 +6,12 @@ from typing import Any
 
 import pytest
 
-from kvctl.demos.selection import NothingThereError, SelectionSyntaxError, check_selection, select
+from kvctl.cli.demos.claims.selection import (
+    NothingThereError,
+    SelectionSyntaxError,
+    check_selection,
+    select,
+)
 
 DOCUMENT: dict[str, Any] = {
     "siblings": [{"value": "bread", "dot": ["n1", 2]}, {"value": "milk", "dot": ["n4", 1]}],

@@ -9,9 +9,9 @@ from typing import Any, cast
 from kvctl.client.batch import Batch
 from kvctl.client.request import Page
 from kvctl.client.results import GetResult
-from kvctl.gateway.dispatch import COMMANDS, dispatch
-from kvctl.gateway.session import Session
-from kvctl.gateway.store import Store
+from kvctl.cluster.gateway.dispatch import COMMANDS, dispatch
+from kvctl.cluster.gateway.session import Session
+from kvctl.cluster.gateway.store import Store
 from kvctl_node.causality.siblings import EMPTY_OBJECT, StoredObject, encode_object
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError, StoreError

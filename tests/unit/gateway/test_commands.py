@@ -8,13 +8,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kvctl.gateway import key_queue, listing_commands
-from kvctl.gateway.dispatch import COMMANDS, REFUSED
-from kvctl.gateway.key_queue import ANSWER_S
-from kvctl.gateway.listing_commands import Pattern
-from kvctl.gateway.replies import encode
-from kvctl.gateway.resp_parser import RespParser
-from kvctl.gateway.session import ANSWERS_MAX, Session
+from kvctl.cluster.gateway import key_queue, listing_commands
+from kvctl.cluster.gateway.dispatch import COMMANDS, REFUSED
+from kvctl.cluster.gateway.key_queue import ANSWER_S
+from kvctl.cluster.gateway.listing_commands import Pattern
+from kvctl.cluster.gateway.replies import encode
+from kvctl.cluster.gateway.resp_parser import RespParser
+from kvctl.cluster.gateway.session import ANSWERS_MAX, Session
 from kvctl_node.errors import IndeterminateError, UnavailableError
 from tests.cli.fake_client import stored
 from tests.unit.gateway.memory_batch import IN_FLIGHT, MemoryGateway
@@ -189,7 +189,7 @@ def test_a_client_that_hears_of_the_refusal_of_its_transaction_goes_on_without_o
     assert gateway.ask(session, "MULTI") == b""  # more may be on its way
     session.parser = RespParser()
     assert list(session.parser.read(b"*3\r\n$3\r\nSET\r\n")) == []
-    monkeypatch.setattr("kvctl.gateway.session.MULTI_ALONE_S", 0.0)
+    monkeypatch.setattr("kvctl.cluster.gateway.session.MULTI_ALONE_S", 0.0)
     assert gateway.answers(session) == b""
     session.parser = RespParser()
     assert gateway.answers(session).startswith(b"-ERR MULTI is refused: a store without a leader")
@@ -201,7 +201,7 @@ def test_a_client_that_hears_of_the_refusal_of_its_transaction_goes_on_without_o
 def test_what_a_leaderless_store_cannot_promise_is_refused_with_the_reason(
     gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvctl.gateway.session.MULTI_ALONE_S", 0.0)
+    monkeypatch.setattr("kvctl.cluster.gateway.session.MULTI_ALONE_S", 0.0)
     session = gateway.session()
     assert REFUSED.keys().isdisjoint(COMMANDS)
     for name in REFUSED:

@@ -7,9 +7,9 @@ import socket
 
 import pytest
 
-from kvctl.gateway.replies import bulk
-from kvctl.gateway.server import GatewayServer
-from kvctl.gateway.session import ANSWERS_MAX, UNSENT_BYTES_MAX
+from kvctl.cluster.gateway.replies import bulk
+from kvctl.cluster.gateway.server import GatewayServer
+from kvctl.cluster.gateway.session import ANSWERS_MAX, UNSENT_BYTES_MAX
 from tests.unit.gateway.memory_batch import MemoryGateway
 
 LARGE = bytes(UNSENT_BYTES_MAX)

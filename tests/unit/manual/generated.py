@@ -16,21 +16,21 @@ from pathlib import Path
 from typing import Any, get_args
 
 from kvctl.cli.command_table import COMMANDS
+from kvctl.cli.demos.claims.check import Check
+from kvctl.cli.demos.scenario import Lines, Scenario, ScenarioCluster, Step
+from kvctl.cli.manual.schemas import SCHEMAS, structs_within
+from kvctl.cluster.gateway.dispatch import COMMANDS as REDIS_COMMANDS
+from kvctl.cluster.gateway.dispatch import REASONS
 from kvctl.cluster.observe.open_metrics import CLUSTER_METRICS, NODE_METRICS
 from kvctl.cluster.settings.config_changes import APPLIED_AT_START
 from kvctl.cluster.settings.guarantees.quorums import explain, explain_levels
 from kvctl.cluster.settings.up_options import UpOptions, new_config
-from kvctl.demos.check import Check
-from kvctl.demos.scenario import Lines, Scenario, ScenarioCluster, Step
 from kvctl.errors import ExitCode
 from kvctl.experiments.check.guarantees import GUARANTEES
 from kvctl.experiments.check.run.workloads import WORKLOADS
-from kvctl.gateway.dispatch import COMMANDS as REDIS_COMMANDS
-from kvctl.gateway.dispatch import REASONS
 from kvctl.lab.claims.measures import MEASURES
 from kvctl.lab.examples import EXAMPLES, summary_of
 from kvctl.lab.steps.grammar import STEPS
-from kvctl.manual.schemas import SCHEMAS, structs_within
 from kvctl.output.documents import cluster, data, experiments, faults, lab, replication, settings
 from kvctl.output.documents.document import class_definition, fields_of
 from kvctl_node import config
@@ -165,7 +165,7 @@ def pages() -> str:
     """The pages of the manual, for the README: a row for each folder."""
     rows = []
     for purpose, folder in PURPOSES.items():
-        place = f"kvctl/manual/topics/{folder}"
+        place = f"kvctl/cli/manual/topics/{folder}"
         names = sorted(path.stem for path in (ROOT / place).glob("*.md"))
         rows.append((purpose, ", ".join(f"[{name}]({place}/{name}.md)" for name in names)))
     return _table(("to", "read"), rows)

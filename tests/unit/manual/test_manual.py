@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from kvctl.cli.command_table import COMMANDS
+from kvctl.cli.manual.help import man_page
+from kvctl.cli.manual.manual import topic_text, topics, word_text
 from kvctl.dashboard.tui.key_map import GLOBAL_KEYS
-from kvctl.manual.help import man_page
-from kvctl.manual.manual import topic_text, topics, word_text
 from kvctl_node.errors import InvalidRequestError
 from tests.unit.manual.generated import ROOT, SECTIONS, with_tables
 
-PAGES = [ROOT / "README.md", *sorted((ROOT / "kvctl/manual/topics").glob("*/*.md"))]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "kvctl/cli/manual/topics").glob("*/*.md"))]
 
 
 @pytest.mark.parametrize("path", PAGES, ids=lambda path: path.stem)

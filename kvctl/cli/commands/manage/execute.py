@@ -8,8 +8,8 @@ from typing import Annotated
 from urllib.parse import quote
 
 from kvctl.cli.invocation import Invocation, command
+from kvctl.cluster.gateway.settings import HOST, read_settings
 from kvctl.cluster_directory import ClusterDirectory
-from kvctl.gateway.settings import HOST, read_settings
 from kvctl_node.errors import InvalidRequestError
 
 

@@ -17,13 +17,13 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import Level, Mode, refuse_together
 from kvctl.cli.parameters import Between, Parameter, Seconds
 from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.gateway.settings import GatewaySettings, read_settings
 from kvctl.cluster.home import Home
 from kvctl.cluster.observe.facts import DoctorFinding, UpReport
 from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.cluster.settings.up_options import UpOptions
 from kvctl.cluster_directory import cluster_names
 from kvctl.errors import ExitCode
-from kvctl.gateway.settings import GatewaySettings, read_settings
 from kvctl.output.documents.cluster import UpDocument
 from kvctl.output.terminal.output import Columns, Table
 from kvctl.output.text.durations import format_duration

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.cluster.gateway.settings import GatewaySettings, write_settings
 from kvctl.cluster_directory import cluster_directory
-from kvctl.gateway.settings import GatewaySettings, write_settings
 from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster

@@ -19,9 +19,9 @@ from typing import Literal
 
 import msgspec
 
+from kvctl.cli.demos.scenario import Scenario
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster_directory import open_cluster
-from kvctl.demos.scenario import Scenario
 from kvctl.errors import ContradictionError
 from kvctl.output.text.escaping import quoted
 from kvctl_node.config import ClusterConfig, TimingConfig

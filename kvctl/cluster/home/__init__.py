@@ -1,11 +1,15 @@
-"""A home directory: what concerns all its clusters together, `kvctl ls` and `kvctl doctor`."""
+"""A home directory: what concerns all its clusters together, `kvctl ls` and `kvctl doctor`.
+
+* `doctor`: looks for leftovers and damage, and mends what is safe to mend.
+* `exposure`: what other users can read or change.
+"""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 from kvctl.cluster.disk.run_state import ClusterRun, Registry
-from kvctl.cluster.doctor.doctor import examine
+from kvctl.cluster.home.doctor import examine
 from kvctl.cluster.observe.facts import ClusterSummary, DoctorFinding
 from kvctl.cluster.observe.status import locate
 from kvctl.cluster.processes.node_processes import find_nodes

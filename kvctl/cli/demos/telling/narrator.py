@@ -11,9 +11,9 @@ import sys
 import textwrap
 from collections.abc import Sequence
 
-from kvctl.demos.check import CheckResult, Verdict
-from kvctl.demos.runner import Audience, Result, explained
-from kvctl.demos.scenario import Scenario
+from kvctl.cli.demos.claims.check import CheckResult, Verdict
+from kvctl.cli.demos.runner import Audience, Result, explained
+from kvctl.cli.demos.scenario import Scenario
 from kvctl.output.terminal.output import Output
 from kvctl.output.terminal.streams import write_stderr
 from kvctl.output.text.durations import format_duration

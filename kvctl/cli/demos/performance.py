@@ -7,11 +7,11 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 
-from kvctl.demos.command import run_here
-from kvctl.demos.runner import Audience, Result, Runner
-from kvctl.demos.scenario import Scenario
-from kvctl.demos.stage import Stage, Timing, own_stage, standing_stage
-from kvctl.demos.telling.narrator import Narrator
+from kvctl.cli.demos.command import run_here
+from kvctl.cli.demos.runner import Audience, Result, Runner
+from kvctl.cli.demos.scenario import Scenario
+from kvctl.cli.demos.stage import Stage, Timing, own_stage, standing_stage
+from kvctl.cli.demos.telling.narrator import Narrator
 from kvctl.output.terminal.output import Output
 from kvctl.output.terminal.screen import check_terminal
 
@@ -38,7 +38,7 @@ def perform(
     )
     with chosen as stage:
         if on_dashboard:
-            from kvctl.demos.telling.on_dashboard import perform_there  # noqa: PLC0415 - Textual takes half a second
+            from kvctl.cli.demos.telling.on_dashboard import perform_there  # noqa: PLC0415 - Textual takes half a second
 
             return perform_there(scenario, out, stage)
         runner = partial(Runner, scenario, partial(run_here, stage.cluster), keys=stage.keys)
@@ -52,11 +52,11 @@ def perform_in_lab(scenario: Scenario, out: Output) -> Result:
 
     Raises `KeyboardInterrupt` if the screen is left too early.
     """
-    from kvctl.demos.in_lab import run_of, runner_in  # noqa: PLC0415 - loads the nodes' own code
+    from kvctl.cli.demos.in_lab import run_of, runner_in  # noqa: PLC0415 - loads the nodes' own code
 
     if out.is_terminal and sys.stdin.isatty() and not (out.is_json or out.quiet):
         check_terminal()
-        from kvctl.demos.telling.on_lab import perform_on_lab  # noqa: PLC0415 - Textual takes half a second
+        from kvctl.cli.demos.telling.on_lab import perform_on_lab  # noqa: PLC0415 - Textual takes half a second
 
         return perform_on_lab(scenario)
     place = ["In the lab: the nodes' own code, without processes."]

@@ -36,11 +36,11 @@ import msgspec
 
 from kvctl.cli.app import check_options
 from kvctl.cli.command_table import COMMANDS
+from kvctl.cli.demos.claims.check import Check
+from kvctl.cli.demos.claims.selection import check_selection
+from kvctl.cli.demos.claims.variables import NAME, Variables, names_in
 from kvctl.cli.habits import hint_for_command
 from kvctl.cluster.settings.up_options import UpOptions, new_config
-from kvctl.demos.check import Check
-from kvctl.demos.selection import check_selection
-from kvctl.demos.variables import NAME, Variables, names_in
 from kvctl.output.text.durations import parse_duration
 from kvctl.output.text.escaping import printable
 from kvctl_node.config import (

@@ -18,12 +18,12 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from kvctl.demos.check import CheckResult, Verdict, judge
-from kvctl.demos.command import CommandResult, Execute
-from kvctl.demos.rendering import brief, command_line, output_lines
-from kvctl.demos.scenario import Scenario, Step
-from kvctl.demos.selection import NothingThereError, select
-from kvctl.demos.variables import Variables
+from kvctl.cli.demos.claims.check import CheckResult, Verdict, judge
+from kvctl.cli.demos.claims.selection import NothingThereError, select
+from kvctl.cli.demos.claims.variables import Variables
+from kvctl.cli.demos.command import CommandResult, Execute
+from kvctl.cli.demos.rendering import brief, command_line, output_lines
+from kvctl.cli.demos.scenario import Scenario, Step
 from kvctl.errors import ExitCode
 from kvctl.output.text.manual_pages import exit_code_meaning
 

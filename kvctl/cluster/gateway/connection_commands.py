@@ -10,11 +10,11 @@ import psutil
 
 from kvctl import __version__
 from kvctl.client.client_clock import monotonic
-from kvctl.gateway.listing_commands import Pattern
-from kvctl.gateway.replies import OK, PONG, Value
-from kvctl.gateway.session import CONNECTIONS_MAX, Answer, Session
-from kvctl.gateway.settings import HOST
-from kvctl.gateway.store import Command, Store
+from kvctl.cluster.gateway.listing_commands import Pattern
+from kvctl.cluster.gateway.replies import OK, PONG, Value
+from kvctl.cluster.gateway.session import CONNECTIONS_MAX, Answer, Session
+from kvctl.cluster.gateway.settings import HOST
+from kvctl.cluster.gateway.store import Command, Store
 
 REDIS_VERSION: Final = "7.2.0"
 """Clients choose their commands by this version."""

@@ -12,9 +12,9 @@ from typing import Any
 
 import msgspec
 
-from kvctl.demos.command import CommandResult
-from kvctl.demos.selection import NothingThereError, select
-from kvctl.demos.variables import Variables, names_in
+from kvctl.cli.demos.claims.selection import NothingThereError, select
+from kvctl.cli.demos.claims.variables import Variables, names_in
+from kvctl.cli.demos.command import CommandResult
 from kvctl.output.text.command_lines import wants_json
 from kvctl.output.text.escaping import quoted
 

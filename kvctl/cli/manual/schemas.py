@@ -11,10 +11,10 @@ from typing import Annotated, Any
 import msgspec
 from msgspec.inspect import StructType, multi_type_info
 
+from kvctl.cli.demos.runner import Result as Play
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cluster.autoscale.state import AutoscaleDocument
 from kvctl.cluster.observe.facts import ClusterSummary, DoctorFinding
-from kvctl.demos.runner import Result as Play
 from kvctl.experiments.check.history.operation import HistoryLine
 from kvctl.output.documents import cluster, data, experiments, faults, lab, replication, settings
 from kvctl.output.documents.document import Document, fields_of

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from kvctl.client.client_clock import monotonic
-from kvctl.gateway.connection_commands import CONNECTION_COMMANDS, FOR_STRANGERS
-from kvctl.gateway.key_commands import KEY_COMMANDS, NO_STEP, SIBLING_COMMANDS
-from kvctl.gateway.listing_commands import LISTING_COMMANDS
-from kvctl.gateway.replies import failure
-from kvctl.gateway.session import Answer, RefusedMulti, Session
-from kvctl.gateway.store import Command, Store
+from kvctl.cluster.gateway.connection_commands import CONNECTION_COMMANDS, FOR_STRANGERS
+from kvctl.cluster.gateway.key_commands import KEY_COMMANDS, NO_STEP, SIBLING_COMMANDS
+from kvctl.cluster.gateway.listing_commands import LISTING_COMMANDS
+from kvctl.cluster.gateway.replies import failure
+from kvctl.cluster.gateway.session import Answer, RefusedMulti, Session
+from kvctl.cluster.gateway.store import Command, Store
 from kvctl_node.errors import StoreError
 
 COMMANDS: Final[dict[bytes, Command]] = {

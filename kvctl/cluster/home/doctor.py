@@ -20,7 +20,7 @@ from pathlib import Path
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.disk.locking import LockHolder, hold_lock, is_held, read_holder
 from kvctl.cluster.disk.run_state import RUNNING, ClusterRun, NodeRun, Registry, RegistryError
-from kvctl.cluster.doctor.exposure import (
+from kvctl.cluster.home.exposure import (
     Diagnosis,
     foreign_diagnosis,
     permission_diagnoses,

@@ -6,10 +6,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from kvctl.client.results import GetResult
-from kvctl.gateway.key_queue import Outcome, Take
-from kvctl.gateway.replies import OK, Value
-from kvctl.gateway.session import Answer
-from kvctl.gateway.store import Command, Store
+from kvctl.cluster.gateway.key_queue import Outcome, Take
+from kvctl.cluster.gateway.replies import OK, Value
+from kvctl.cluster.gateway.session import Answer
+from kvctl.cluster.gateway.store import Command, Store
 
 # ------------------------------------------------------------------ sibling commands
 # Commands that Redis does not have: siblings, contexts, and the quorum of a connection.

@@ -1,7 +1,7 @@
 """Guided failure demos: `kvctl demo` plays one that is shipped, `kvctl run` a file of your own.
 
-Both play scenario files (`kvctl.demos`), on a cluster of their own unless `-c` names one, and end
-with a verdict as their exit code: 0 holds, 1 no, 7 undecided.
+Both play scenario files (`kvctl.cli.demos`), on a cluster of their own unless `-c` names one, and
+end with a verdict as their exit code: 0 holds, 1 no, 7 undecided.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from typing import Annotated
 
 import msgspec
 
+from kvctl.cli.demos.library import COURSE, scenario_names, scenario_text, shipped_scenario
+from kvctl.cli.demos.performance import perform, perform_in_lab
+from kvctl.cli.demos.scenario import Scenario, load_scenario
+from kvctl.cli.demos.stage import Timing
 from kvctl.cli.invocation import Invocation, command
-from kvctl.demos.library import COURSE, scenario_names, scenario_text, shipped_scenario
-from kvctl.demos.performance import perform, perform_in_lab
-from kvctl.demos.scenario import Scenario, load_scenario
-from kvctl.demos.stage import Timing
 from kvctl.errors import ExitCode
 from kvctl.output.terminal.output import Table
 from kvctl.output.terminal.screen import check_terminal

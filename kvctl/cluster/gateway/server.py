@@ -19,15 +19,15 @@ from typing import Final
 
 from kvctl.client import Client
 from kvctl.client.client_clock import monotonic
+from kvctl.cluster.gateway.dispatch import COMMANDS, dispatch
+from kvctl.cluster.gateway.key_queue import ANSWER_S
+from kvctl.cluster.gateway.replies import error
+from kvctl.cluster.gateway.resp_parser import FrameError
+from kvctl.cluster.gateway.session import CONNECTIONS_MAX, Session
+from kvctl.cluster.gateway.settings import HOST, read_settings
+from kvctl.cluster.gateway.store import Store
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import ClusterNotFoundError
-from kvctl.gateway.dispatch import COMMANDS, dispatch
-from kvctl.gateway.key_queue import ANSWER_S
-from kvctl.gateway.replies import error
-from kvctl.gateway.resp_parser import FrameError
-from kvctl.gateway.session import CONNECTIONS_MAX, Session
-from kvctl.gateway.settings import HOST, read_settings
-from kvctl.gateway.store import Store
 from kvctl_node.errors import ConfigError
 from kvctl_node.runtime.garbage_schedule import GarbageSchedule
 from kvctl_node.runtime.open_files import allow_connections, client_files

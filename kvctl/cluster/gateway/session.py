@@ -13,10 +13,10 @@ import msgspec
 
 from kvctl.client.client_clock import monotonic
 from kvctl.client.results import GetResult
+from kvctl.cluster.gateway.key_queue import Outcome
+from kvctl.cluster.gateway.replies import NOTHING, OK, Value, bulk, conflict, encode, error, failure
+from kvctl.cluster.gateway.resp_parser import RespParser
 from kvctl.errors import ConflictError
-from kvctl.gateway.key_queue import Outcome
-from kvctl.gateway.replies import NOTHING, OK, Value, bulk, conflict, encode, error, failure
-from kvctl.gateway.resp_parser import RespParser
 from kvctl_node.errors import IndeterminateError, StoreError
 
 CONNECTIONS_MAX = 10_000

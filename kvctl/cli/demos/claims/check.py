@@ -16,8 +16,8 @@ from typing import Any
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from kvctl.demos.selection import NothingThereError, check_selection, select
-from kvctl.demos.variables import Variables
+from kvctl.cli.demos.claims.selection import NothingThereError, check_selection, select
+from kvctl.cli.demos.claims.variables import Variables
 from kvctl.errors import ExitCode
 from kvctl_node.errors import ConfigError
 

@@ -14,13 +14,13 @@ from rich.text import Text
 from textual.app import App
 
 from kvctl.cli.commands.observe.dashboard import watching_app
+from kvctl.cli.demos.claims.check import CheckResult, Verdict
+from kvctl.cli.demos.command import run_apart
+from kvctl.cli.demos.runner import Audience, Result, Runner, explained
+from kvctl.cli.demos.scenario import Scenario
+from kvctl.cli.demos.stage import Stage
 from kvctl.dashboard.tui.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.tui.widgets.story_pane import Story
-from kvctl.demos.check import CheckResult, Verdict
-from kvctl.demos.command import run_apart
-from kvctl.demos.runner import Audience, Result, Runner, explained
-from kvctl.demos.scenario import Scenario
-from kvctl.demos.stage import Stage
 from kvctl.output.terminal.output import Output
 
 OUTPUT_LINES_MAX = 4
@@ -109,7 +109,7 @@ def play_beside(
 
 
 def perform_there(scenario: Scenario, out: Output, stage: Stage) -> Result:
-    """Play a scenario on the dashboard; errors as `kvctl.demos.performance.perform`."""
+    """Play a scenario on the dashboard; errors as `kvctl.cli.demos.performance.perform`."""
     story = Story()
     teller = StoryTeller(story, scenario)
     runner = Runner(

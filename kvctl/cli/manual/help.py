@@ -11,8 +11,8 @@ from kvctl.cli.app import find
 from kvctl.cli.command_table import ALIASES, COMMANDS
 from kvctl.cli.help_text import group_help, help_text
 from kvctl.cli.invocation import Command, Invocation, all_commands, command
+from kvctl.cli.manual.manual import topic_text, topics, word_text
 from kvctl.cli.parameters import Names
-from kvctl.manual.manual import topic_text, topics, word_text
 from kvctl.output.terminal.output import Table, drawing
 from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError

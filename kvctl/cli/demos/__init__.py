@@ -4,9 +4,7 @@ A scenario is a readable TOML file with explanations, kvctl commands, and claims
 `kvctl demo NAME` plays one from `scenarios/`, `kvctl run FILE` plays any other file.
 
     scenario.py    the file: its model, and every complaint about it, with step and line
-    selection.py   `sum(faults[*].hits)`: picking values out of a command's JSON
-    check.py       comparing them; a claim holds, is refuted, or cannot be decided
-    variables.py   `$owner`: values taken from one output and used later
+    claims/        what it says of a command's output, and whether that holds
     rendering.py   a command and its output, as they are shown
     command.py     running a kvctl command line inside this process
     stage.py       the cluster it is played on: one of its own, or one that is there

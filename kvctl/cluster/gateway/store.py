@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from kvctl.client.batch import Batch
-from kvctl.gateway.key_queue import KeyQueue
-from kvctl.gateway.session import Answer, Session
+from kvctl.cluster.gateway.key_queue import KeyQueue
+from kvctl.cluster.gateway.session import Answer, Session
 from kvctl_node.config import ClusterConfig
 
 

@@ -13,8 +13,8 @@ from functools import partial
 from typing import Final
 
 from kvctl.client.request import Page, Pending, Place
-from kvctl.gateway.session import Answer
-from kvctl.gateway.store import Command, Store
+from kvctl.cluster.gateway.session import Answer
+from kvctl.cluster.gateway.store import Command, Store
 from kvctl_node.errors import StoreError
 from kvctl_node.ownership.ring.key_hash import partition_of
 

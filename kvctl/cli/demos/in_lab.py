@@ -13,9 +13,9 @@ from typing import Any
 
 import msgspec
 
-from kvctl.demos.command import CommandResult, run_here
-from kvctl.demos.runner import Audience, Runner
-from kvctl.demos.scenario import Scenario, ScenarioCluster
+from kvctl.cli.demos.command import CommandResult, run_here
+from kvctl.cli.demos.runner import Audience, Runner
+from kvctl.cli.demos.scenario import Scenario, ScenarioCluster
 from kvctl.lab.shell.shell import LabShell
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.settings import read_settings

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from kvctl.cli.demos.in_lab import run_of, runner_in
+from kvctl.cli.demos.runner import Result
+from kvctl.cli.demos.scenario import Scenario
+from kvctl.cli.demos.telling.on_dashboard import StoryTeller, play_beside
 from kvctl.dashboard.tui.widgets.story_pane import Story
-from kvctl.demos.in_lab import run_of, runner_in
-from kvctl.demos.runner import Result
-from kvctl.demos.scenario import Scenario
-from kvctl.demos.telling.on_dashboard import StoryTeller, play_beside
 from kvctl.lab.screen.lab_app import LabApp
 
 OPENS_S = 0.1
