@@ -37,7 +37,7 @@ missed only later, the coordinator leaves the hint in its own copy.
 
        1 storage/disk/disk_mark                      is this the disk that stopped here?
        2 membership/identity                         if not, it gets a uuid and an actor of its own
-       3 agreement/map_chain                         who owns what may have changed: ask first
+       3 membership/agreement/map_chain              who owns what may have changed: ask first
        4 replication/filling/disk_screening          an old copy: drop keys deleted since then
        5 replication/filling/filling                 a partition counts in no read until step 9
        6 replication/anti_entropy/schedule           compares with one owner after the other
@@ -56,8 +56,8 @@ copy is a **replica**. A **dot** names one write: an actor, such as `n1#3`, and 
 
 **The folders.** `core` is the node as a pure state machine, and builds its parts. `requests` of
 clients are coordinated there, and `replication` keeps the copies alike. `causality` has the rules
-of versions. `membership` tells who can be reached, `ownership` who owns what, and `agreement` how
-that changes. `storage` is the disk, `runtime` the loop, the sockets and the logs. `ports` are the
+of versions. `membership` tells who belongs to the cluster and who can be reached, `ownership` who
+owns what. `storage` is the disk, `runtime` the loop, the sockets and the logs. `ports` are the
 interfaces to both, `protocol` the messages, and `config` is the cluster's configuration. Beside
 them, `node_process` opens, runs and closes a node, and `errors` say what a caller may conclude from
 a failure.

@@ -70,7 +70,6 @@ NODE_ROOMS = (
     "runtime",
     "core",
     "requests",
-    "agreement",
     "storage",
     "replication",
     "membership",

@@ -1,8 +1,8 @@
 """Members come, go, and get other shares while the cluster runs.
 
-The nodes plan a change and carry it out (`kvctl_node.agreement`); kvctl asks one of them. kvctl
-itself manages the processes, the directories and `cluster.json`, which lists every server from
-before it joins until after it has left.
+The nodes plan a change and carry it out (`kvctl_node.membership.agreement`); kvctl asks one of
+them. kvctl itself manages the processes, the directories and `cluster.json`, which lists every
+server from before it joins until after it has left.
 
 * `members`    the front door: plan, begin, follow, cancel
 * `wanted`     what a person asks for, of whatever kind, as one change; and what is lost by it

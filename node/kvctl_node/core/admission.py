@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvctl_node.agreement.agreement import Agreement
 from kvctl_node.errors import FailureKind
+from kvctl_node.membership.agreement.agreement import Agreement
 from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, Failed
 from kvctl_node.protocol.map_messages import MapMessage

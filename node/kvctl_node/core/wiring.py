@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import random
 
-from kvctl_node.agreement.agreement import Agreement
-from kvctl_node.agreement.change_requests import ChangeRequests
-from kvctl_node.agreement.map_chain import MapChain
-from kvctl_node.agreement.member_reports import OwnProgress
 from kvctl_node.causality.trace_clock import TraceClock
 from kvctl_node.config import ClusterConfig
+from kvctl_node.core.operators.change_requests import ChangeRequests
 from kvctl_node.core.operators.status import belief_row
+from kvctl_node.membership.agreement.agreement import Agreement
+from kvctl_node.membership.agreement.map_chain import MapChain
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.membership.membership import Membership
 from kvctl_node.ownership.topology.addresses import Addresses
@@ -32,6 +31,7 @@ from kvctl_node.replication.filling.filling import Filling
 from kvctl_node.replication.filling.quarantine import Quarantine
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.handoff.stray_copies import StrayCopies
+from kvctl_node.replication.own_progress import OwnProgress
 from kvctl_node.replication.replica.copies import Replica
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.service import ReplicaService
@@ -104,8 +104,8 @@ class NodeParts:
         )
         liveness = self.membership.liveness
         self.filling = filling = Filling(ring, quorum, replica, outbox)
-        movement = OwnProgress(replica, filling, handoff, strays)
-        self.agreement = Agreement(identity, chain, storage, outbox, rng, movement)
+        progress = OwnProgress(replica, filling, handoff, strays)
+        self.agreement = Agreement(identity, chain, storage, outbox, rng, progress)
         self.replica_service = ReplicaService(ring, replica, handoff, outbox, self.membership.clock)
         self.reaping = TombstoneReaping(config, ring, replica, liveness, outbox, rng)
         self.screening = DiskScreening(config, ring, replica, handoff, outbox)

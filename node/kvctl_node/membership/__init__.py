@@ -1,5 +1,7 @@
 """Who is in the cluster, and who can be reached from here.
 
+    identity           who this node is, across restarts, wipes and restored backups
+    agreement          who belongs to the cluster: the members decide on each new map
     membership         the rounds, and the handlers of the five messages; everything meets here
       peer_liveness    first-hand: which links have answered a probe
       gossip           everybody's records, spread by comparing digests in pairs
@@ -17,18 +19,11 @@ four are, and most news comes by gossip: an idle node takes no more turns among 
 among ten.
 
 A killed process closes its connections and is not routed to from that moment; it is down in every
-row `suspect_after_ms` later (4 s, plus at most a quarter of a round). Figures of
-`python -m tests.simulation.gossip_scaling`, one round a second, default settings:
+row `suspect_after_ms` later (4 s, plus at most a quarter of a round). `kvctl help speed` has the
+cost of gossip in larger clusters.
 
-    members  rounds (worst)  bytes/s sent  oldest heartbeat  window
-         10       3 (    3)         2,715             0.9 s   4.0 s
-         30       4 (    5)         2,936             2.9 s   5.9 s
-        100       5 (    5)         6,110             4.3 s   8.0 s
-        256       5 (    6)        13,026             5.2 s   9.6 s
-
-Bytes include the largest trace clock on every frame (`kvctl_node.causality.trace_clock`), 60 bytes
+Its bytes include the largest trace clock on every frame (`kvctl_node.causality.trace_clock`), 60
 among ten members and at most 130 among many: an eighth of the figure at 256, nearly half at ten.
 
 A cluster has at most 256 members, so a digest can list all of them.
-* `identity`: who this node is, across restarts, wipes and restored backups.
 """

@@ -1,7 +1,27 @@
 """What travels between processes: message types and their framing (`codec`).
 
-Between nodes: `peer_messages`, `repair_messages`, `map_messages`. `peer_frames` is what only nodes
-decode.
+Between nodes, by the file that has them. `peer_frames` is what only nodes decode.
+
+    who asks                  with                          and is answered by
+    `peer_messages`
+      a put's coordinator     ReplicaPut, ReplicaPuts       ReplicaPutAck, ReplicaPutReport
+        in another center     RelayedPut                    the same, from each owner there
+      a get's coordinator     ReplicaGet, ReplicaGets       ReplicaSame, ReplicaGetReply
+      a scan's coordinator    ReplicaScan                   ReplicaScanReply
+      who holds no copy       Forward                       ForwardReply
+        any of these                                        ReplicaRefused: not done, for certain
+      every member            Ping                          PingAck
+                              GossipDigest                  GossipReply, then GossipDeltas
+    `repair_messages`
+      who keeps a hint        HandoffPut                    HandoffAck
+      who holds a stray copy  HomeCopies                    HomeHeld
+      an owner that compares  MerkleQuery, MerkleKeys       MerkleReply, MerkleKeysReply
+                              RepairKeys                    RepairKeysReply
+      a key's first owner     ReapQuestion, ReapOrder       ReapAnswer, ReapDone
+      an old disk             ScreenQuestion                ScreenAnswer
+    `map_messages`
+      every member            MapStatus                     MapStatus, MapNews
+      who proposes a map      MapPrepare, MapAccept         MapPromise, MapAccepted, MapOutbid
 
 Between clients and nodes: `client_messages`. What people and tools learn from a node is one typed
 contract, which kvctl decodes and never spells by hand:

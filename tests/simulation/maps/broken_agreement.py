@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from kvctl.lab.memory_storage_engine import DiskImage
-from kvctl_node.agreement import agreement, next_map, proposal
-from kvctl_node.agreement.agreement import Agreement
-from kvctl_node.agreement.map_chain import MapChain
-from kvctl_node.agreement.proposal import Acceptor, Proposal, Vote
+from kvctl_node.membership.agreement import agreement, next_map, proposal
+from kvctl_node.membership.agreement.agreement import Agreement
+from kvctl_node.membership.agreement.map_chain import MapChain
+from kvctl_node.membership.agreement.proposal import Acceptor, Proposal, Vote
 from kvctl_node.ownership.topology.cluster_map import ClusterMap, Phase, is_quorum
 from tests.simulation.maps.map_nemesis import MapNemesis
 from tests.simulation.maps.map_world import MapWorld

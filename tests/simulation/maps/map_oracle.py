@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from kvctl.lab.memory_storage_engine import MemoryStorageEngine
-from kvctl_node.agreement.agreement import Agreement
+from kvctl_node.membership.agreement.agreement import Agreement
 from kvctl_node.membership.identity import CLUSTER_MAP, MAP_IN_DOUBT
 from kvctl_node.ownership.ring.partition_map import Row
 from kvctl_node.ownership.topology.cluster_map import ClusterMap, Phase, is_quorum

@@ -14,9 +14,9 @@ from itertools import count
 from msgspec.structs import replace
 
 from kvctl.lab.memory_storage_engine import DiskImage, MemoryStorageEngine
-from kvctl_node.agreement.agreement import Agreement
-from kvctl_node.agreement.map_chain import MapChain
 from kvctl_node.errors import ProtocolError
+from kvctl_node.membership.agreement.agreement import Agreement
+from kvctl_node.membership.agreement.map_chain import MapChain
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.ownership.topology.cluster_map import ClusterMap
 from kvctl_node.ownership.topology.placement import Placement

@@ -12,7 +12,7 @@ from itertools import count
 
 import msgspec
 
-from kvctl_node.agreement.agreement import Agreement
+from kvctl_node.membership.agreement.agreement import Agreement
 from kvctl_node.ownership.ring.server import Server
 from kvctl_node.ownership.topology.cluster_map import ClusterMap, Phase
 from kvctl_node.ownership.topology.planning import make_plan

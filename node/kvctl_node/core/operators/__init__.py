@@ -1,6 +1,6 @@
 """What people and tools ask a node about itself.
 
 * `requests`: describe, status, change the quorum, run a command.
-* `commands`: the commands by name; each part of the node registers its own.
+* `change_requests`: a plan for other members, the same plan carried out, and how far it has come.
 * `status`: the snapshot behind `kvctl status`, metrics and the dashboard.
 """

@@ -15,5 +15,5 @@ Read in this order:
 * `in_force`     the ring that this node acts by at this moment; N, R, W and mode where a request
                  names none
 
-`kvctl_node.agreement` is how they decide.
+`kvctl_node.membership.agreement` is how they decide.
 """

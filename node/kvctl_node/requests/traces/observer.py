@@ -1,6 +1,6 @@
 """Looks on while a node handles requests, and notes what it does for them, if somebody asks.
 
-    Node._handle_data            on_messages    what other nodes ask of this one
+    Node.on_peer_frame           on_messages    what other nodes ask of this one
     a put is stored here         on_stored
     RequestCoordinator.answer    on_answer
     the end of the turn          commit         whom this node asks; then all of it has its end

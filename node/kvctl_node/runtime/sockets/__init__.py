@@ -1,6 +1,6 @@
 """The node's sockets: frames in, messages out.
 
-* `zmq_transport`: the `Transport` port on ZeroMQ.
+* `zmq_transport`: all sockets of a node.
 * `peer_links`: the connections to all peers, new members included.
 * `curve_sockets`, `authenticator`: encrypted sockets, and who may connect to them.
 * `traffic`: takes in what waits at a socket, and makes frames of messages, within bounds; counts

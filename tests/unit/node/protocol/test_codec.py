@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import types
 import typing
 from collections.abc import Callable
@@ -11,6 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kvctl_node import protocol
 from kvctl_node.protocol import client_messages as client
 from kvctl_node.protocol import peer_messages as peer
 from kvctl_node.protocol.client_messages import (
@@ -111,6 +113,11 @@ def test_each_message_type_keeps_every_field(kind: Kind) -> None:
         assert (back, type(back[0])) == ([message], kind)
 
     check()
+
+
+def test_the_table_of_messages_between_nodes_has_all_of_them() -> None:
+    named = set(re.findall(r"\b[A-Z]\w+", protocol.__doc__ or ""))
+    assert {kind.__name__ for kind in typing.get_args(peer.PeerMessage)} - named == set()
 
 
 def test_a_frame_above_the_copying_threshold_decodes_like_a_small_one() -> None:

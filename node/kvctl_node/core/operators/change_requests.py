@@ -11,8 +11,8 @@ from collections.abc import Collection, Sequence
 import msgspec
 from msgspec import structs
 
-from kvctl_node.agreement.agreement import Agreement
 from kvctl_node.errors import InvalidRequestError, UnavailableError
+from kvctl_node.membership.agreement.agreement import Agreement
 from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ownership.ring.server import Server
 from kvctl_node.ownership.topology.addresses import Addresses

@@ -8,12 +8,11 @@ a port, and committed with the turn before any message is sent.
                     have forgotten a map finds the end of the chain
 * `member_reports`  what the members say of themselves, first hand
 * `next_map`        what the next map should be: the rules of driving a change
-* `change_requests` what a person asks for: a plan, and the same plan carried out
 * `agreement`       one node's part: it votes, drives, learns and tells
 
 The life of a change:
 
-1. A person asks a node for it, and the node proposes the first map of the change.
+1. A person asks a node for it (`core/operators/change_requests`), which proposes its first map.
 2. The voters decide, and every node begins to act by the new map.
 3. The members do what the map asks for. Then the first voter by name proposes the next map.
 4. This repeats until the map is stable.

@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.lab.memory_storage_engine import DiskImage, MemoryStorageEngine
-from kvctl_node.agreement.map_chain import MapChain
-from kvctl_node.agreement.member_reports import MemberReports
+from kvctl_node.membership.agreement.map_chain import MapChain
+from kvctl_node.membership.agreement.member_reports import MemberReports
 from kvctl_node.ownership.topology.cluster_map import ClusterMap
 from kvctl_node.ownership.topology.steps import declare_lost
 from kvctl_node.protocol.map_messages import MapPrepare, MapStatus

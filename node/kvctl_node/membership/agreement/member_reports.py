@@ -3,43 +3,29 @@
 A member is silent only if it was asked. So its silence is counted from its last report, or from the
 first question since then, whichever is later.
 
-`OwnProgress` is the other side: what this node has done for the change, as it reports it.
+`Progress` is the other side: what this node has done for the change, as it reports it.
 """
 
 from __future__ import annotations
 
 import math
-from typing import Final
+from typing import Final, Protocol
 
-import msgspec
-
-from kvctl_node.agreement.next_map import MemberReport, has_new_disk
+from kvctl_node.membership.agreement.next_map import MemberReport, has_new_disk
 from kvctl_node.ownership.topology.cluster_map import ClusterMap
 from kvctl_node.protocol.map_messages import MapStatus
-from kvctl_node.replication.filling.filling import Filling
-from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.handoff.stray_copies import StrayCopies
-from kvctl_node.replication.replica.copies import Replica
 
 
-class OwnProgress(msgspec.Struct, frozen=True):
-    """Read from the parts that do the work."""
-
-    replica: Replica
-    filling: Filling
-    handoff: HintedHandoff
-    strays: StrayCopies
+class Progress(Protocol):
+    """What this node has done for the map in force."""
 
     @property
     def is_whole(self) -> bool:
-        """Whether this node lacks nothing of what it owns, or is to own."""
-        return self.replica.all_authoritative and not self.filling.moving
+        """Whether it lacks nothing of what it owns, or is to own."""
 
     @property
     def is_drained(self) -> bool:
-        """Whether this node keeps nothing that belongs elsewhere. The new owners already have what
-        it holds as an old owner; otherwise the reads would not have switched."""
-        return self.handoff.count == 0 and self.strays.is_clean
+        """Whether it keeps nothing that belongs elsewhere."""
 
 
 QUESTION_PAUSE_S: Final = 1.0

@@ -7,7 +7,7 @@ import math
 import pytest
 from msgspec.structs import replace
 
-from kvctl_node.agreement.next_map import MemberReport, next_map
+from kvctl_node.membership.agreement.next_map import MemberReport, next_map
 from kvctl_node.ownership.topology.cluster_map import ClusterMap, Goal
 from kvctl_node.ownership.topology.steps import (
     admit_disk,

@@ -17,11 +17,11 @@ import random
 from collections.abc import Callable, Collection
 from typing import Any, Final
 
-from kvctl_node.agreement.map_chain import MapChain
-from kvctl_node.agreement.member_reports import QUESTION_PAUSE_S, MemberReports, OwnProgress
-from kvctl_node.agreement.next_map import next_map
-from kvctl_node.agreement.proposal import Acceptor, Proposal
 from kvctl_node.errors import ProtocolError
+from kvctl_node.membership.agreement.map_chain import MapChain
+from kvctl_node.membership.agreement.member_reports import QUESTION_PAUSE_S, MemberReports, Progress
+from kvctl_node.membership.agreement.next_map import next_map
+from kvctl_node.membership.agreement.proposal import Acceptor, Proposal
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.ownership.ring.server import Standing
 from kvctl_node.ownership.topology.cluster_map import ClusterMap, is_quorum
@@ -63,7 +63,7 @@ class Agreement:
         storage: StorageEngine,
         outbox: Outbox,
         rng: random.Random,
-        movement: OwnProgress,
+        progress: Progress,
     ) -> None:
         self.name = identity.name
         self._identity = identity
@@ -73,7 +73,7 @@ class Agreement:
         self.acceptor = Acceptor(storage, self.chain.newest.epoch + 1)
         self._outbox = outbox
         self._rng = rng
-        self._movement = movement
+        self._progress = progress
         self._patient_since_s: float | None = None
         """Since when it has been waiting for its turn to drive; None while there is nothing to."""
         self._reports = MemberReports()
@@ -210,8 +210,8 @@ class Agreement:
             newest.hash,
             self.chain.in_doubt,
             bool(self.acceptor.vote.document),
-            acts_by_it and self._movement.is_whole,
-            acts_by_it and self._movement.is_drained,
+            acts_by_it and self._progress.is_whole,
+            acts_by_it and self._progress.is_drained,
             asks,
             answers,
         )
