@@ -34,8 +34,8 @@ opening a table.
 carries a checksum, and a missing block is noticed by the one before it (`block`). A damaged table
 goes to quarantine: it stays listed, `stats` reports it, and reads that need it raise
 `CorruptRecordError`. That ends when the node gives the table up, to rebuild its keys. Then it is
-merged with all older tables: what can still be read of it is kept (`table_reader`), and what cannot
-is a hole, which hides what lies beneath it (`compaction`).
+written anew: what can still be read of it is kept (`table_reader`), and what cannot is a hole,
+which hides what lies beneath it (`compaction`).
 
 **A disk that is not the one that stopped here** is known at the start: a copy that was put back, or
 a commit log whose tail is gone (`disk`). The node then rebuilds what it holds.

@@ -358,7 +358,7 @@ class SqliteStorageEngine:
             flushes=self.housekeeping.flushes,
             compactions=self.housekeeping.compactions,
             compaction_due=self.housekeeping.compaction_due,
-            corrupt_sstables=tables.damaged(),
+            corrupt_sstables=tuple(table.path.name for table in tables.damaged()),
             corrupt_records=tables.corrupt_records,
             background_error=next(iter(self.housekeeping.threads.errors.values()), ""),
         )

@@ -1,6 +1,6 @@
 """A node whose `data.sqlite` is damaged: what it says, where it is seen, and the way out.
 
-`tests/unit/node/storage/test_database_damage.py` damages every place of it.
+`tests/unit/node/storage/test_storage_recovery.py` damages it in many places.
 """
 
 from __future__ import annotations

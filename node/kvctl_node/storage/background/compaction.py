@@ -14,12 +14,12 @@ kept, and the result is written as it comes: memory is bounded by a few blocks p
 markers go when the run includes the oldest table of all: then nothing older is left for them to
 hide.
 
-*Damage* is met by `table_reader`. What can still be read is kept. What cannot is a hole. It hides
-what older tables have there, if by its Bloom filter the damaged one may have held it as well: else
-old versions would come back, and keys that were removed. Hole and hidden records go together. One
-key in six hundred of the others, by default, is hidden needlessly, and comes back from its
-replicas. So a damaged table is merged with all older ones, and the result may take their place only
-once what it lost is given up (`housekeeping`).
+*Salvage*: a damaged table is written anew, as a run of one. What can still be read is kept
+(`table_reader`). What cannot is a hole. There the new table gets a removal marker for each key of
+the tables beneath, if by its Bloom filter the damaged one may have held it as well: else old
+versions would come back, and keys that were removed. One key in six hundred of the others, by
+default, is hidden needlessly, and comes back from its replicas. The tables beneath are only read.
+The result may take the damaged one's place only once what it lost is given up (`housekeeping`).
 """
 
 from __future__ import annotations
@@ -75,18 +75,23 @@ def choose_run(
 def compact(
     directory: Path,
     run: Sequence[SSTable],
+    beneath: Sequence[SSTable],
     table_id: int,
     bloom_bits_per_key: int,
     on_step: OnStep,
 ) -> Merged:
-    """Merge tables, newest first, into a new one. Raises `sqlite3.Error`, `OSError`."""
+    """Merge tables, newest first, into a new one. Raises `sqlite3.Error`, `OSError`.
+
+    `beneath`: for a salvage, the older tables.
+    """
     newest, oldest = run[0].description, run[-1].description
     span = Span(oldest.first_segment, newest.last_segment, newest.last_sequence)
     bloom = BloomFilter.for_keys(
         sum(table.description.row_count for table in run), bloom_bits_per_key
     )
     readers = [TableReader(table) for table in reversed(run)]
-    batches = merge(readers, keep_markers=oldest.first_segment > 1)
+    older = [TableReader(table) for table in beneath]
+    batches = merge(readers, older, keep_markers=oldest.first_segment > 1)
     table = build_table(
         directory, table_id, span, batches, bloom, work="compaction", on_step=on_step
     )
@@ -94,16 +99,19 @@ def compact(
     return Merged(run, table, lost)
 
 
-def merge(readers: Sequence[TableReader], *, keep_markers: bool) -> Iterator[Batch]:
-    """The newest version of every key, in order. The tables are read oldest first."""
-    while unread := [reader.places[-1] for reader in readers if reader.read_ahead()]:
+def merge(
+    readers: Sequence[TableReader], beneath: Sequence[TableReader], *, keep_markers: bool
+) -> Iterator[Batch]:
+    """The newest version of every key, in order. The tables are read oldest first.
+
+    What the holes of the oldest hide of the tables `beneath` it gets a removal marker.
+    """
+    while unread := [reader.places[-1] for reader in (*beneath, *readers) if reader.read_ahead()]:
         # Up to the least of the last places read, every table's entries are in memory.
         bound = min(unread)
-        newest: dict[bytes, bytes] = {}
+        older = sorted(place for reader in beneath for place, _ in reader.take(bound))
+        newest = dict.fromkeys(filter(readers[0].hides, older), DROPPED_PAYLOAD)
         for reader in readers:
-            if reader.lost_partitions:
-                for place in filter(reader.hides, sorted(newest)):
-                    del newest[place]
             newest.update(reader.take(bound))
         places = sorted(newest)
         if not keep_markers:

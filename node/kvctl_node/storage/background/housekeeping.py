@@ -27,10 +27,11 @@ slowed down by merging what it has just written. A long run costs no more per re
 one. Larger stores delay compaction in the same way: Balmau et al., "SILK: Preventing Latency Spikes
 in Log-Structured Merge Key-Value Stores", USENIX ATC 2019.
 
-**Damage.** A damaged table is in quarantine. It is merged with all older ones at once, which tells
-what of it cannot be read any more. If something is lost, what was merged waits, and the owner
-learns in which partitions that is (`holes`). When it no longer counts there as one that knows, it
-gives them up (`forget_quarantined`), and only then the merged table takes the place of the others.
+**Damage.** A damaged table is in quarantine; only the tables that are newer are still merged. It is
+*salvaged* at once: written anew, which tells what of it cannot be read any more, and that there is
+room for it. If something is lost, the new table is deleted again, and the owner learns in which
+partitions that is (`holes`). When it no longer counts there as one that knows, it gives them up
+(`forget_quarantined`). Then the table is salvaged once more, and this time replaced.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 
 from kvctl_node.config import StorageConfig
@@ -88,13 +90,10 @@ class Housekeeping:
         self._quiet_at_s = float("-inf")
         self._unlisted: list[Path] = []
         """Files of tables that no manifest names any more."""
-        self._salvaged: Merged | None = None
-        """What could be read of damaged tables, and waits until the rest is given up."""
-        self._is_given_up = False
 
     def is_idle(self) -> bool:
         """True when there is nothing left to do, now or in the background."""
-        waits = self.frozen or self._unlisted or self._log.has_garbage or self._is_given_up
+        waits = self.frozen or self._unlisted or self._log.has_garbage
         return not waits and not self.compaction_due and self.threads.is_idle()
 
     def run_slice(self, *, hurry: bool = False) -> bool:
@@ -172,49 +171,49 @@ class Housekeeping:
     @property
     def compaction_due(self) -> bool:
         """Whether tables are being merged, or are going to be without another write."""
-        return self.threads.is_under_way("compaction") or bool(self._due_run(1))
+        return self._is_merging or bool(self._due_salvage() or self._due_run(1))
+
+    @property
+    def _is_merging(self) -> bool:
+        return self.threads.is_under_way("compaction") or self.threads.is_under_way("salvage")
 
     def _due_run(self, patience: int) -> Sequence[SSTable]:
         """The tables to merge next; none if there is nothing to do."""
-        tables, suspect = self._tables.newest_first, self._tables.suspect()
-        if self.holes() is None:
-            return suspect
         return choose_run(
-            tables[: len(tables) - len(suspect)],
+            list(takewhile(lambda table: not table.damage, self._tables.newest_first)),
             base_bytes=self._config.memtable_bytes,
             fanout=self._config.compaction_fanout,
             patience=patience,
         )
 
     def _begin_merge(self, *, hurry: bool) -> None:
+        """One at a time. A salvage goes first; while it fails, sound tables have their turn."""
+        damaged = self._due_salvage()
+        if damaged is not None and not self._is_merging:
+            tables = self._tables.newest_first
+            beneath = tables[tables.index(damaged) + 1 :] if damaged.given_up else []
+            salvage = partial(self._merge, [damaged], beneath)
+            self.threads.begin("salvage", salvage, self._on_salvaged)
         is_quiet = hurry or time.monotonic() >= self._quiet_at_s
         run = self._due_run(1 if is_quiet else PATIENCE)
-        salvaged = self._salvaged
-        if salvaged is not None and self._is_given_up:
-            self.threads.begin("compaction", lambda: salvaged, self._take)
-        elif run:
-            self.threads.begin("compaction", partial(self._merge, run), self._on_merged)
+        if run and not self._is_merging:
+            self.threads.begin("compaction", partial(self._merge, run, []), self._on_merged)
 
-    def _merge(self, run: Sequence[SSTable]) -> Merged:
+    def _merge(self, run: Sequence[SSTable], beneath: Sequence[SSTable]) -> Merged:
         """Background: merge tables, if there is room for the new one beside them."""
         needed_bytes = sum(table.description.file_bytes for table in run)
         if self._free_bytes() - self._config.disk_reserve_bytes < needed_bytes:
-            raise StorageFullError(
-                f"merging {len(run)} SSTables needs {needed_bytes} bytes of free disk space."
-            )
+            raise StorageFullError(f"a new SSTable needs {needed_bytes} bytes of free disk space.")
         tables, bits = self._tables, self._config.bloom_bits_per_key
-        return compact(tables.directory, run, next(tables.new_ids), bits, self._in_background)
+        table_id = next(tables.new_ids)
+        return compact(tables.directory, run, beneath, table_id, bits, self._in_background)
 
     def _on_merged(self, merged: Merged) -> None:
         """Take a merged table, unless something is missing in it."""
-        if not merged.lost_partitions:
+        if merged.lost_partitions:
+            self._unlisted.append(merged.table.path)
+        else:
             self._take(merged)
-            return
-        obsolete: Merged | None = merged
-        if merged.run == self._tables.suspect():
-            obsolete, self._salvaged, self._is_given_up = self._salvaged, merged, False
-        if obsolete is not None:
-            self._unlisted.append(obsolete.table.path)
 
     def _take(self, merged: Merged) -> None:
         self._tables.install(merged.table, merged.run)
@@ -222,22 +221,41 @@ class Housekeeping:
         self.compactions += 1
         if merged.lost_partitions:
             self._tables.answers.clear()
-            self._salvaged, self._is_given_up = None, False
         self._on_step(CrashPoint.COMPACTION_INSTALLED)
 
     # ------------------------------------------------------------ damage
 
+    def _due_salvage(self) -> SSTable | None:
+        """A damaged table whose holes are not known yet, or are given up."""
+        for table in self._tables.damaged():
+            if not table.holes or self._is_given_up(table):
+                return table
+        return None
+
+    def _is_given_up(self, damaged: SSTable) -> bool:
+        """The oldest goes first: holes can hide only those keys beneath them that can be read."""
+        return damaged.holes <= damaged.given_up and damaged is self._tables.damaged()[0]
+
+    def _on_salvaged(self, merged: Merged) -> None:
+        [damaged] = merged.run
+        damaged.holes = merged.lost_partitions
+        if not damaged.holes or self._is_given_up(damaged):
+            self._take(merged)
+        else:
+            self._unlisted.append(merged.table.path)
+
     def holes(self) -> frozenset[int] | None:
         """Partitions in which something cannot be read; None while that is being found out."""
-        suspect = self._tables.suspect()
-        if not suspect:
-            return frozenset()
-        if self._salvaged is None or self._salvaged.run != suspect:
-            return None
-        return self._salvaged.lost_partitions
+        holes = [table.holes for table in self._tables.damaged()]
+        return frozenset[int]().union(*holes) if all(holes) else None
 
     def forget_quarantined(self, partitions: Collection[int]) -> None:
-        """Let go of what is damaged, after the turn's commit, if only these partitions lose by
-        it."""
-        if holes := self.holes():
-            self._is_given_up = holes <= set(partitions)
+        """Let go of what is damaged, after the turn's commit, if only these partitions lose by it.
+
+        That holds for no table whose damage is found later: it may have writes from after now.
+        """
+        given_up = frozenset(partitions)
+        known = [table for table in self._tables.damaged() if table.holes]
+        if all(table.holes <= given_up for table in known):
+            for table in known:
+                table.given_up = given_up

@@ -84,6 +84,10 @@ class SSTable:
         self.damage = ""
         """Why this table is in quarantine, "" if it is not. Reads that need it are then answered
         only as far as they can be proven."""
+        self.holes = frozenset[int]()
+        """The partitions in which something of it cannot be read, once a salvage has found out."""
+        self.given_up = frozenset[int]()
+        """The partitions in which the node does without what cannot be read of it."""
         self.low = b"" if description.low is None else place_of(*description.low)
         self.high = b"" if description.high is None else place_of(*description.high)
         self._connection: sqlite3.Connection | None = None

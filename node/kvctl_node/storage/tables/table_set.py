@@ -118,16 +118,9 @@ class TableSet:
             [added, *kept], key=lambda table: table.description.first_segment, reverse=True
         )
 
-    def suspect(self) -> list[SSTable]:
-        """The damaged tables, and all that are older than one of them."""
-        tables = self.newest_first
-        newest = next((at for at, table in enumerate(tables) if table.damage), len(tables))
-        return tables[newest:]
-
-    def damaged(self) -> tuple[str, ...]:
-        """File names of the tables in quarantine, oldest first."""
-        tables = reversed(self.newest_first)
-        return tuple(table.description.file_name for table in tables if table.damage)
+    def damaged(self) -> list[SSTable]:
+        """The tables in quarantine, oldest first."""
+        return [table for table in reversed(self.newest_first) if table.damage]
 
     def remove_unlisted(self) -> None:
         """Remove files that a crash left unfinished or unlisted. Not while any are being made."""

@@ -6,6 +6,7 @@ import sqlite3
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from threading import Event
 
 import pytest
 from hypothesis import given
@@ -16,6 +17,7 @@ from kvctl_node.ports import Position
 from kvctl_node.storage.background import housekeeping
 from kvctl_node.storage.background.compaction import choose_run, tier_of
 from kvctl_node.storage.background.housekeeping import PATIENCE, QUIET_S
+from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.tables.bloom_filter import BloomFilter
 from kvctl_node.storage.tables.sstable import SSTable, TableDescription
@@ -188,6 +190,28 @@ def test_a_merge_that_meets_damage_is_not_taken_and_newer_tables_go_on(
     elders = [(segment, segment) for segment in range(FANOUT + 1, 0, -1)]
     assert spans(engine) == [(FANOUT + 2, 2 * FANOUT + 1), *elders]
     assert engine.stats().corrupt_sstables == (damaged.name,)
+
+
+def test_a_table_that_is_condemned_while_it_is_merged_is_replaced_once(
+    engine: SqliteStorageEngine, clock: Clock
+) -> None:
+    written, go_on = Event(), Event()
+
+    def on_step(step: CrashPoint) -> None:
+        if step == CrashPoint.COMPACTION_WRITTEN:
+            written.set()
+            assert go_on.wait(WAIT_S)
+
+    engine.on_step = on_step
+    flush(engine, FANOUT)
+    clock.now_s += QUIET_S
+    keep_house(engine, written.is_set)
+    engine.tables.newest_first[1].condemn("found by a read")
+    engine.maintain()
+    go_on.set()
+    keep_house(engine, engine.housekeeping.is_idle)
+    assert spans(engine) == [(1, FANOUT)]
+    assert engine.stats().compactions == 1
 
 
 def test_a_merge_that_cannot_be_installed_is_installed_later(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import time
 from collections.abc import Callable, Collection
 from pathlib import Path
 
@@ -11,7 +12,7 @@ import pytest
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Record
 from kvctl_node.storage.engine import SqliteStorageEngine
-from tests.unit.node.storage.stores import PARTITIONS, flush, key, open_engine, place
+from tests.unit.node.storage.stores import CONFIG, PARTITIONS, flush, key, open_engine, place
 
 OLD, NEW, NEWEST = Record(b"old", b"1"), Record(b"new", b"2"), Record(b"newest", b"3")
 KEYS = range(4000)
@@ -52,7 +53,7 @@ def give_up(engine: SqliteStorageEngine, partitions: Collection[int] = range(PAR
 def test_older_versions_of_what_was_lost_do_not_come_back(
     tmp_path: Path, harm: Callable[[Path], object]
 ) -> None:
-    _, lost, _ = three_tables(tmp_path)
+    oldest, lost, _ = three_tables(tmp_path)
     harm(lost)
     engine = open_engine(tmp_path)
     assert engine.settle(30)
@@ -66,7 +67,7 @@ def test_older_versions_of_what_was_lost_do_not_come_back(
         assert all(engine.get(1, key(number)) == NEWEST for number in range(100, 110))
         assert all(engine.get(1, key(number)) is None for number in range(110, 200))
         assert all(engine.get(1, key(n)) == OLD for n in (*range(100), *range(200, 400)))
-        assert engine.stats().sstables == 2, "it was merged with the older one"
+        assert oldest.exists(), "it is not written anew"
         engine.close()
         engine = open_engine(tmp_path)
     engine.close()
@@ -112,6 +113,13 @@ def spread_tables(directory: Path) -> Path:
         flush(engine)
     engine.close()
     return max((directory / "sstables").iterdir())
+
+
+def destroy(path: Path, number: int) -> None:
+    """Damage the block that has this key."""
+    data = path.read_bytes()
+    at = data.index(key(number))
+    path.write_bytes(data[:at] + b"\xff" + data[at + 1 :])
 
 
 def readable(engine: SqliteStorageEngine) -> dict[int, Record | None]:
@@ -177,14 +185,100 @@ def test_holes_are_those_on_the_disk_whatever_sqlite_remembers(tmp_path: Path) -
 
 
 def test_a_table_that_lost_more_than_is_given_up_stays_in_quarantine(tmp_path: Path) -> None:
-    path = spread_tables(tmp_path)
-    data = path.read_bytes()
-    at = data.index(key(2001))
-    path.write_bytes(data[:at] + b"\xff" + data[at + 1 :])
+    destroy(spread_tables(tmp_path), 2001)
     engine = open_engine(tmp_path)
     before = readable(engine)
     assert 2001 not in before
     assert not give_up(engine, {0, 2, 3})
     assert engine.holes() == {place(2001)[0]}
     check_salvaged(engine, before)
+    engine.close()
+
+
+def test_a_table_that_loses_more_after_it_was_given_up_is_asked_for_again(tmp_path: Path) -> None:
+    path = spread_tables(tmp_path)
+    destroy(path, 2001)
+    engine = open_engine(tmp_path)
+    assert 2001 not in readable(engine)
+    assert engine.settle(30)
+    destroy(path, 2005)
+    assert not give_up(engine, {place(2001)[0]})
+    assert engine.holes() == {place(2001)[0], place(2005)[0]}
+    check_salvaged(engine, ())
+    engine.close()
+
+
+def test_a_table_that_can_be_read_again_loses_only_what_a_newer_one_hides(tmp_path: Path) -> None:
+    oldest, lost, _ = three_tables(tmp_path)
+    lost.unlink()
+    away = oldest.rename(tmp_path / "away")
+    engine = open_engine(tmp_path)
+    assert engine.settle(30)
+    engine.forget_quarantined({1})
+    away.rename(oldest)
+    assert engine.settle(30)
+    assert not engine.stats().corrupt_sstables
+    assert all(engine.get(1, key(number)) is None for number in range(110, 200))
+    assert engine.get(1, key(300)) == OLD
+    engine.close()
+
+
+def test_what_was_given_up_is_not_taken_for_a_table_that_is_damaged_later(tmp_path: Path) -> None:
+    oldest, lost, _ = three_tables(tmp_path)
+    lost.unlink()
+    engine = open_engine(tmp_path)
+    assert engine.settle(30)
+    oldest.write_bytes(oldest.read_bytes().replace(b"old", b"odd", 1))
+    assert not give_up(engine, {1})
+    assert engine.stats().corrupt_sstables == (oldest.name, lost.name)
+    assert give_up(engine, {1})
+    assert all(engine.get(1, key(number)) is None for number in range(110, 200))
+    engine.close()
+
+
+# ------------------------------------------------------------ room on the disk
+
+
+def test_room_for_the_damaged_table_is_enough_to_give_it_up(tmp_path: Path) -> None:
+    _, lost, _ = three_tables(tmp_path)
+    free_bytes = CONFIG.disk_reserve_bytes + lost.stat().st_size
+    lost.unlink()
+    engine = open_engine(tmp_path, free_bytes=lambda: free_bytes)
+    assert give_up(engine)
+    assert engine.get(1, key(120)) is None
+    assert engine.get(1, key(300)) == OLD
+    engine.close()
+
+
+def test_sound_tables_are_merged_while_there_is_no_room_for_a_damaged_one(tmp_path: Path) -> None:
+    path = spread_tables(tmp_path)
+    destroy(path, 2001)
+    free_bytes = CONFIG.disk_reserve_bytes + path.stat().st_size - 1
+    engine = open_engine(tmp_path, free_bytes=lambda: free_bytes)
+    assert 2001 not in readable(engine)
+    for number in range(CONFIG.compaction_fanout):
+        engine.put(*place(number), NEW)
+        engine.commit()
+        engine.freeze_memtable()
+    deadline_s = time.monotonic() + 30
+    while not (engine.stats().compactions and "free disk" in engine.stats().background_error):
+        assert not engine.settle(0.02)
+        assert time.monotonic() < deadline_s, engine.stats()
+    assert engine.stats().corrupt_sstables == (path.name,)
+    assert engine.holes() is None, "nothing is given up that cannot be replaced"
+    free_bytes += 1
+    check_salvaged(engine, ())
+    assert engine.stats().background_error == ""
+    engine.close()
+
+
+def test_a_table_that_stays_in_quarantine_has_no_copy_beside_it(tmp_path: Path) -> None:
+    """As with a node whose keys have no other owners."""
+    destroy(spread_tables(tmp_path), 2001)
+    files = set((tmp_path / "sstables").iterdir())
+    engine = open_engine(tmp_path)
+    assert 2001 not in readable(engine)
+    assert engine.settle(30)
+    assert engine.holes()
+    assert set((tmp_path / "sstables").iterdir()) == files
     engine.close()
