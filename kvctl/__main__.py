@@ -59,6 +59,7 @@ def main() -> None:
         gc.freeze()
         gc.enable()
         code = run()
+        gc.freeze()  # or Python would go through everything once more as it ends
     except KeyboardInterrupt:  # pressed while modules were still being imported
         code = INTERRUPTED
     signal.signal(signal.SIGALRM, signal.SIG_IGN)  # nothing is left to interrupt

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable, Iterator
-from functools import cached_property
+from functools import cache, cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, Annotated, Any, Concatenate, ParamSpec, get_type_hints
 
@@ -64,11 +64,12 @@ class GlobalOptions(Struct, frozen=True):
     help: Annotated[bool, "-h", "--help", "Show this message and exit."] = False
 
 
-def fields_of(group: type[Struct]) -> list[Parameter]:
+@cache
+def fields_of(group: type[Struct]) -> tuple[Parameter, ...]:
     """The options of a group."""
     hints = get_type_hints(group, include_extras=True)
     usual = group()
-    return [Parameter(name, hints[name], getattr(usual, name)) for name in hints]
+    return tuple(Parameter(name, hints[name], getattr(usual, name)) for name in hints)
 
 
 def take_options(

@@ -93,7 +93,11 @@ def read_options(
     command: str, words: list[str], options: Sequence[Parameter], given: Given, *, to_the_end: bool
 ) -> list[str]:
     """`invocation.take_options`, for a line that has some."""
-    reader = typer_command(options)
+    # Typer takes its time for each option, so it hears only of those that the line can mean.
+    line = " ".join(words)
+    reader = typer_command(
+        one for one in options if any(flag.lstrip("-") in line for flag in one.flags)
+    )
     context = typer.Context(reader, allow_interspersed_args=to_the_end)
     try:
         found, others, _ = reader.make_parser(context).parse_args(words)
