@@ -19,8 +19,8 @@ from kvctl.client.ownership import tell_of_fork
 _WATCHDOG = """
 while read -r _; do :; done
 if [ -d "$KVCTL_HOME" ]; then
-    for cluster in "$KVCTL_HOME"/clusters/*/; do
-        "$0" -P -m kvctl -c "$(basename "$cluster")" down --purge
+    for directory in "$KVCTL_HOME"/clusters/*; do
+        "$0" -P -m kvctl -c "${directory##*/}" down --purge
     done
     rm -rf "$KVCTL_HOME"
 fi
