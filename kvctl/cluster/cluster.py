@@ -37,6 +37,7 @@ from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.observe.status import observe
 from kvctl.cluster.processes.node_processes import GRACE_S
 from kvctl.cluster.processes.temporary_home import TemporaryHome
+from kvctl.cluster.replicas.records import backups
 from kvctl.cluster.replicas.replicas import Replicas
 from kvctl.cluster.settings.applying import change_settings
 from kvctl.cluster.settings.up_options import UpOptions
@@ -48,9 +49,10 @@ from kvctl.cluster_directory import (
 )
 from kvctl.errors import ClusterNotFoundError
 from kvctl.output.documents.cluster import DownDocument, GatewayDocument
+from kvctl.output.documents.data import BackupDocument
 from kvctl.output.documents.settings import QuorumChange
 from kvctl_node.config import ClusterConfig, QuorumConfig
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.link_fault import LinkFault
 
 REMEMBERED = 40
@@ -375,10 +377,34 @@ class Cluster:
         """Lift one fault, or all; what was lifted."""
         return self.network.heal(fault_id)
 
+    # ------------------------------------------------------------------ what it holds
+
     @property
     def replicas(self) -> Replicas:
         """The copies of keys: hints, comparisons, repair."""
         return Replicas(self.directory)
+
+    def backup(self, directory: Path | str) -> BackupDocument:
+        """Write all records into a directory, with every write that was acknowledged before.
+
+        Raises `InvalidRequestError` if there is a backup already, `OSError`, and what a scan does.
+        """
+        with self.client() as client:
+            r = backups.r_for_all_writes(self.config.quorum)
+            return backups.write_backup(client, self.name, Path(directory), r=r)
+
+    def restore(self, directory: Path | str, *, replace: bool = False) -> None:
+        """Make it hold the same as a backup. Unless it may `replace` records, it has to be empty.
+
+        Raises `InvalidRequestError`, or why the first record that failed was not stored.
+        """
+        backups.read_summary(Path(directory))
+        failures: list[StoreError] = []
+        with self.client() as client:
+            restorer = backups.Restorer(client, lambda _, key, error: failures.append(error))
+            restorer.restore(Path(directory), replace=replace)
+        if failures:
+            raise failures[0]
 
     # ------------------------------------------------------------------ what is true of it
 

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.cli.commands.data.records.record_lines import parse_record
 from kvctl.cli.demos.scenario import Scenario, load_scenario
 from kvctl.cluster.disk.locking import read_holder
+from kvctl.cluster.replicas.records.record_lines import parse_record
 from kvctl.dashboard.view.feeds.recording import read_recording
 from kvctl_node.causality.context_token import decode_token, encode_token
 from kvctl_node.causality.recent_requests import decode_recent

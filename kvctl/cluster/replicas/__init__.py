@@ -2,4 +2,5 @@
 
 * `replicas`: the front door: hints that wait for their owners, comparisons, repair.
 * `comparisons`: follows comparisons of Merkle trees.
+* `records`: copies outside the cluster: files of records, and backups.
 """

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from kvctl.cluster.cluster import Cluster
+from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 
 
@@ -80,3 +81,9 @@ def test_a_backup_fills_any_cluster_with_what_was_there(
             assert kvctl_command("restore", str(place), *options).code == 0
             dump = kvctl_command("dump", "--sort", "-c", other.name).stdout
             assert dump == dump_before, "clocks and the order of siblings included"
+        assert other.backup(tmp_path / "by a program").keys == 201
+        other.client().put("later", "new")
+        with pytest.raises(InvalidRequestError, match="not empty"):
+            other.restore(tmp_path / "by a program")
+        other.restore(tmp_path / "by a program", replace=True)
+        assert kvctl_command("dump", "--sort", "-c", other.name).stdout == dump_before

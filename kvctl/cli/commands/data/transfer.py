@@ -12,19 +12,19 @@ from __future__ import annotations
 import io
 import os
 import stat
-import time
 from collections.abc import Iterable
 from contextlib import ExitStack
 from typing import IO, Annotated
 
-from kvctl.cli.commands.data.records.loading import Loader
 from kvctl.cli.commands.data.records.moving import Mover, connect, define
-from kvctl.cli.commands.data.records.read_ahead import Line, in_ring_order
-from kvctl.cli.commands.data.records.record_lines import read_lines, record_document
+from kvctl.cli.commands.data.records.outcome import Outcome, exit_code
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, Prefix, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between
-from kvctl.client import Client, GetResult
+from kvctl.client import GetResult
+from kvctl.cluster.replicas.records.loading import Loader
+from kvctl.cluster.replicas.records.read_ahead import in_ring_order
+from kvctl.cluster.replicas.records.record_lines import read_lines, record_document
 from kvctl.errors import ExitCode
 from kvctl.experiments.check.targets.store_client import EXPIRY, StoreClient
 from kvctl.output.terminal.progress import Progress
@@ -73,57 +73,16 @@ def load(
         if dry_run:
             return ExitCode.DONE
         in_flight = in_flight or client.usual_in_flight
-        json, lines = run.out.is_json, read_lines(stream, file)
+        outcome, lines = Outcome(run), read_lines(stream, file)
         if target:
-            loader: Loader = Mover(json=json, in_flight=in_flight, merge=merge)
+            loader: Loader = Mover(outcome.on_refusal, in_flight=in_flight, merge=merge)
         else:
-            loader = Loader(json=json, in_flight=in_flight, w=w)
+            loader = Loader(outcome.on_refusal, in_flight=in_flight, w=w)
             lines = lines if size is None else in_ring_order(lines)
-        wanted = not run.out.quiet and not json
-        progress = stack.enter_context(Progress("load", total=size, wanted=wanted))
-        return load_lines(run, client, lines, loader, progress)
-
-
-def load_lines(
-    run: Invocation, client: Client, lines: Iterable[Line], loader: Loader, progress: Progress
-) -> ExitCode:
-    """Store the records, and say what became of them.
-
-    Raises `ClusterUnreachableError` if no node answered any more; otherwise the command ends here,
-    with its exit code, unless all were stored.
-    """
-    began_s = time.monotonic()
-    try:
-        with client.batch(loader.in_flight, ordered=True) as batch:
-            for number, line in lines:
-                loader.load_line(batch, number, line)
-                progress.advance(len(line or b""))
-                if loader.unreachable is not None:
-                    break  # going on is no use; what is under way gets its answer, or none
-    except KeyboardInterrupt:
-        run.out.note("interrupted.")
-        _sum_up(run, loader, time.monotonic() - began_s)
-        raise
-    seconds = time.monotonic() - began_s
-    if loader.unreachable is None:
-        loader.finish(client)
-    _sum_up(run, loader, seconds)
-    if loader.unreachable is not None:
-        raise loader.cut_short(loader.unreachable)
-    if loader.refused or loader.differing:
-        return ExitCode.NO
-    return ExitCode.INDETERMINATE if loader.indeterminate else ExitCode.DONE
-
-
-def _sum_up(run: Invocation, loader: Loader, seconds: float) -> None:
-    """Print how many records were stored, refused or left in doubt."""
-    if run.out.is_json:
-        run.out.json_line({**loader.counts(), "seconds": round(seconds, 3)})
-    for hint in loader.hints:
-        run.out.note(f"hint: {hint}")
-    run.out.note(loader.summary(seconds))
-    for name in sorted(loader.ignored):
-        run.out.warn(f"the field {name!r} of some records is not known, and was left out.")
+        wanted = not run.out.quiet and not run.out.is_json
+        with Progress("load", total=size, wanted=wanted) as progress, outcome.summed_up(loader):
+            loader.load(client, lines, progress.advance)
+    return exit_code(loader)
 
 
 def _open(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:

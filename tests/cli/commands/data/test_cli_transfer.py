@@ -11,10 +11,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.cli.commands.data.records import record_lines
-from kvctl.cli.commands.data.records.loading import REFUSALS_NAMED_MAX
-from kvctl.cli.commands.data.records.record_lines import parse_record, read_lines, record_document
 from kvctl.client import GetResult
+from kvctl.cluster.replicas.records import record_lines
+from kvctl.cluster.replicas.records.loading import REFUSALS_NAMED_MAX
+from kvctl.cluster.replicas.records.record_lines import parse_record, read_lines, record_document
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.causality.siblings import encode_object
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError

@@ -1,6 +1,6 @@
-"""Records between files and stores.
+"""What `load`, `dump` and `restore` need beside `kvctl.cluster.replicas.records`.
 
-* `record_lines`: a record as a line. `read_ahead` is the order in which a file is loaded.
-* `loading`: `Loader` submits records and counts what becomes of them. `moving` does that for
-  another store, which has one value for each key. `comparison` reads back what was sent there.
+* `outcome`: prints what became of the records.
+* `moving`: loads another store, which has one value for each key. `comparison` reads back what was
+  sent there.
 """

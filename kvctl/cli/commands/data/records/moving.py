@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, cast
 
 from kvctl.cli.commands.data.conflicts import merged
 from kvctl.cli.commands.data.records.comparison import NAMED_MAX, Comparison
-from kvctl.cli.commands.data.records.loading import Loader
-from kvctl.cli.commands.data.records.record_lines import LoadedRecord
 from kvctl.client.results import encode_value
+from kvctl.cluster.replicas.records.loading import Loader, OnRefusal
+from kvctl.cluster.replicas.records.record_lines import LoadedRecord
 from kvctl.experiments.check.targets.store import bytes_of
 from kvctl.experiments.check.targets.store_client import connect_to
 from kvctl.experiments.check.targets.target import Asked
@@ -62,9 +62,9 @@ class Mover(Loader):
     silent = (IndeterminateError, UnavailableError)  # also a connection that is refused
     silent_hint = "load the records again once the store takes writes."
 
-    def __init__(self, *, json: bool, in_flight: int, merge: str | None) -> None:
+    def __init__(self, on_refusal: OnRefusal, *, in_flight: int, merge: str | None) -> None:
         """`merge`: a shell command that makes one value of siblings."""
-        super().__init__(json=json, in_flight=in_flight)
+        super().__init__(on_refusal, in_flight=in_flight)
         self._merge = merge
         self._sent = Comparison()
 
@@ -78,9 +78,9 @@ class Mover(Loader):
     def counts(self) -> dict[str, int]:
         return {**super().counts(), "differing": self.differing}
 
-    def summary(self, seconds: float) -> str:
+    def summary(self) -> str:
         sent = self._sent
-        told = [f"{super().summary(seconds)} read back: {sent.equal} keys are there as sent"]
+        told = [f"{super().summary()} read back: {sent.equal} keys are there as sent"]
         if sent.differ:
             named = ", ".join(map(one_line, map(bytes_of, sent.differing)))
             told.append(f"{sent.differ} are not: {named}{', ...' * (sent.differ > NAMED_MAX)}")

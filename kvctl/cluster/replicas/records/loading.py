@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, ClassVar
 
-from kvctl.cli.commands.data.records.record_lines import LINE_BYTES_MAX, LoadedRecord, parse_record
-from kvctl.cli.failures import print_error_document
-from kvctl.errors import ClusterUnreachableError, exit_code_of
-from kvctl.output.terminal.streams import print_error
+from kvctl.cluster.replicas.records.record_lines import LINE_BYTES_MAX, LoadedRecord, parse_record
+from kvctl.errors import ClusterUnreachableError
 from kvctl.output.text.durations import format_duration
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client import Batch, Client, Pending
+    from kvctl.cluster.replicas.records.read_ahead import Line
 
 DOUBTS_MORE = 10
 """So many writes in doubt, more than can be under way at once, end a load: the nodes are silent."""
 REFUSALS_NAMED_MAX = 20
 """Further refusals are only counted: a million wrong lines usually have one cause."""
+
+OnRefusal = Callable[[int, str, StoreError], None]
+"""Told the number of a line, its key if that is known, and why it was not stored."""
 
 
 class Fate:
@@ -37,7 +41,7 @@ class Loader:
     """Errors of which a long row means that the store is gone."""
     silent_hint = "kvctl status and kvctl faults may say why."
 
-    def __init__(self, *, json: bool, in_flight: int, w: int | None = None) -> None:
+    def __init__(self, on_refusal: OnRefusal, *, in_flight: int, w: int | None = None) -> None:
         self.in_flight = in_flight
         """Requests under way at once."""
         self.loaded = 0
@@ -50,15 +54,35 @@ class Loader:
         """Why going on is of no use."""
         self.ignored: set[str] = set()
         """Unknown fields of records."""
-        self.hints: dict[str, None] = {}
-        """What to do about refused records; said once, at the end."""
-        self._json = json
+        self.seconds = 0.0
+        """How long it took to send the records."""
+        self._on_refusal = on_refusal
         self._w = w
         self._doubts = 0
         """Writes in a row that ended with one of `silent`."""
         self._named = 0
         self._silences: set[str] = set()
         """Messages about writes without an answer, each printed once."""
+
+    def load(self, client: Client, lines: Iterable[Line], on_line: Callable[[int], None]) -> None:
+        """Store the records; `on_line` is told the size of each.
+
+        Raises `ClusterUnreachableError` if no node answered any more, or `IndeterminateError` if
+        records may have been stored then.
+        """
+        began_s = time.monotonic()
+        try:
+            with client.batch(self.in_flight, ordered=True) as batch:
+                for number, line in lines:
+                    self.load_line(batch, number, line)
+                    on_line(len(line or b""))
+                    if self.unreachable is not None:
+                        break  # going on is no use; what is under way gets its answer, or none
+        finally:
+            self.seconds = time.monotonic() - began_s
+        if self.unreachable is not None:
+            raise self._cut_short(self.unreachable)
+        self.finish(client)
 
     def load_line(self, batch: Batch, number: int, line: bytes | None) -> None:
         """Submit one line (None: it was too long); blocks while too much is in flight."""
@@ -129,18 +153,11 @@ class Loader:
         if isinstance(error, ClusterUnreachableError):
             self.unreachable = self.unreachable or error  # said once, at the end
             return
-        if self._named == REFUSALS_NAMED_MAX:
-            return
-        self._named += 1
-        if self._json:
-            code = int(exit_code_of(error))
-            print_error_document(code, error.kind, error.message, error.hint, line=number, key=key)
-            return
-        print_error(f"line {number}{f' ({key})' if key else ''}: {error.message}")
-        if error.hint:
-            self.hints[error.hint] = None
+        if self._named < REFUSALS_NAMED_MAX:
+            self._named += 1
+            self._on_refusal(number, key, error)
 
-    def cut_short(self, unreachable: ClusterUnreachableError) -> StoreError:
+    def _cut_short(self, unreachable: ClusterUnreachableError) -> StoreError:
         """The error at the end, when no node answered any more."""
         if not self.indeterminate:
             return unreachable
@@ -153,9 +170,9 @@ class Loader:
     def counts(self) -> dict[str, int]:
         return {"loaded": self.loaded, "refused": self.refused, "indeterminate": self.indeterminate}
 
-    def summary(self, seconds: float) -> str:
+    def summary(self) -> str:
         """The same as a sentence."""
-        parts = [f"{self.loaded} records loaded in {format_duration(max(seconds, 0.001))}"]
+        parts = [f"{self.loaded} records loaded in {format_duration(max(self.seconds, 0.001))}"]
         if self.refused:
             parts.append(f"{self.refused} refused")
         if self.indeterminate:

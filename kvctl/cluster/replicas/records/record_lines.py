@@ -23,7 +23,6 @@ from typing import IO, TYPE_CHECKING, Any, Literal, NamedTuple
 
 import msgspec
 
-from kvctl.experiments.check.targets.store import name_of
 from kvctl.output.text.escaping import command, quoted
 from kvctl.output.text.json_texts import Text, json_texts
 from kvctl_node.causality.restored_object import KeptObject
@@ -96,7 +95,7 @@ class LoadedRecord(NamedTuple):
     """A key with its versions: one, or several siblings."""
 
     key: str
-    """Bytes that are no text are in it as in the names of files (`store.name_of`)."""
+    """Bytes that are no text are in it as in the names of files."""
     versions: tuple[bytes | None, ...]
     """At least one; None is a version that deletes the key."""
 
@@ -170,7 +169,8 @@ def _record_in(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
     if record.key_base64 is None:
         told = "this is not a record: it has no field `key`."
         raise InvalidRequestError(told, hint=_WITHOUT_KEY)
-    return name_of(_unpacked(record.key_base64, record.key_base64, "key")), record
+    key = _unpacked(record.key_base64, record.key_base64, "key")
+    return key.decode("utf-8", "surrogateescape"), record
 
 
 def _version(key: str, one: _VersionLine) -> bytes | None:
