@@ -60,7 +60,7 @@ class Mover(Loader):
     """Loads records into another store, and compares."""
 
     silent = (IndeterminateError, UnavailableError)  # also a connection that is refused
-    silent_hint = "load the records again once the store takes writes."
+    silent_hint = "see whether that store runs, and has room."
 
     def __init__(self, on_refusal: OnRefusal, *, in_flight: int, merge: str | None) -> None:
         """`merge`: a shell command that makes one value of siblings."""
@@ -80,6 +80,8 @@ class Mover(Loader):
 
     def summary(self) -> str:
         sent = self._sent
+        if not (sent.equal or self.differing):
+            return super().summary()  # nothing was read back
         told = [f"{super().summary()} read back: {sent.equal} keys are there as sent"]
         if sent.differ:
             named = ", ".join(map(one_line, map(bytes_of, sent.differing)))

@@ -59,4 +59,5 @@ def test_a_store_that_dies_is_not_asked_for_every_other_record(
     records = b"".join(b'{"key":"k%d","value":"v"}\n' % number for number in range(1000))
     done = Command(monkeypatch)("load", "--target", "redis://", "--in-flight", "1", stdin=records)
     assert (done.code, told in done.stderr) == (code, True)
+    assert ("read back" in done.stderr) == (dies_at == 1000)
     assert len(asked) < dies_at + 20
