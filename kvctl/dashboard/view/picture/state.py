@@ -16,7 +16,6 @@ from functools import cached_property
 
 import msgspec
 
-from kvctl.dashboard.view.picture.event_sequence import EventPosition
 from kvctl.dashboard.view.picture.observation import (
     ConflictsSeen,
     DeclaredNode,
@@ -96,7 +95,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     rates: Rates = Rates()
     heartbeat_ages_ms: tuple[int, ...] = ()
     """Age of its newest heartbeat, at the peer that knows the newest; oldest sample first."""
-    last_event: EventPosition | None = None
+    last_event: tuple[int, int] | None = None
+    """Generation and number, which order its events even if its clock is wrong."""
     load: tuple[LoadSample, ...] = ()
     """Oldest first."""
 
