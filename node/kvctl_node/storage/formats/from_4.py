@@ -13,8 +13,8 @@ new table as well, and takes no other with it.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
+from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import TypeVar
 from zlib import crc32
@@ -28,14 +28,14 @@ from kvctl_node.storage.disk.disk_mark import MARK_FILE, NOTED_INODE
 from kvctl_node.storage.durable_file import sync_directory, sync_file
 from kvctl_node.storage.formats.old_hints import OldHint
 from kvctl_node.storage.record_codec import decode_payload, encode_payload
-from kvctl_node.storage.tables.block import BlockHeader, decode_block, header_checksum
-from kvctl_node.storage.tables.sstable import COLUMNS, UNREADABLE, SSTable
+from kvctl_node.storage.tables.block import Block, BlockHeader, header_checksum
+from kvctl_node.storage.tables.sstable import SSTable
 from kvctl_node.storage.tables.sstable_writer import NEW_FILE
+from kvctl_node.storage.tables.table_reader import sound_blocks
 
 FROM = 4
 
 _UNKNOWN_BASIS = 1
-_BlockRow = tuple[bytes, int, bytes, bytes]
 Copy = TypeVar("Copy", Record, OldHint)
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -72,10 +72,11 @@ def renewed_table(old: SSTable, table_id: int, advance: Callable[[int], object])
     path.unlink(missing_ok=True)
     with closing(sqlite3.connect(path, isolation_level=None)) as database:
         database.executescript(NEW_FILE)
-        for row in _rows(old):
-            renewed_row = _renewed_row(row, old.description.table_id, table_id)
-            database.execute("INSERT INTO blocks VALUES (?, ?, ?, ?)", renewed_row)
-            advance(len(row[2]) + len(row[3]))
+        for block in sound_blocks(old):
+            header, records = _renewed_block(block)
+            row = (block.header.places[0], header_checksum(table_id, header), header, records)
+            database.execute("INSERT INTO blocks VALUES (?, ?, ?, ?)", row)
+            advance(len(header) + len(block.records))
         database.execute("COMMIT")
     sync_file(path)
     sync_directory(path.parent)
@@ -83,21 +84,8 @@ def renewed_table(old: SSTable, table_id: int, advance: Callable[[int], object])
     return SSTable(path.parent, description, old.bloom)
 
 
-def _rows(table: SSTable) -> Iterator[_BlockRow]:
-    """The blocks that can be read. What is missing after them is noticed by whoever needs it."""
-    connection = table.connect()
-    if connection is not None:
-        with closing(connection), suppress(*UNREADABLE):
-            for row in connection.execute(f"SELECT {COLUMNS} FROM blocks"):
-                if tuple(map(type, row)) == (bytes, int, bytes, bytes):
-                    yield row
-
-
-def _renewed_row(row: _BlockRow, old_id: int, new_id: int) -> _BlockRow:
-    first, checksum, header, records = row
-    if header_checksum(old_id, header) != checksum:
-        return first, header_checksum(new_id, header) ^ 1, header, records
-    block = decode_block(header, records)
+def _renewed_block(block: Block) -> tuple[bytes, bytes]:
+    """Its header and its records."""
     content, ends, checksums = b"", [], []
     for at, damaged in enumerate(block.header.checksums):
         sound = block.payloads(at, at + 1)
@@ -110,7 +98,7 @@ def _renewed_row(row: _BlockRow, old_id: int, new_id: int) -> _BlockRow:
             checksums.append(crc32(payload))
         ends.append(len(content))
     header = _encode(BlockHeader(block.header.following, block.header.places, ends, checksums))
-    return first, header_checksum(new_id, header), header, content
+    return header, content
 
 
 def renewed(copy: Copy) -> Copy:

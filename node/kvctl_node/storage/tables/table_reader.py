@@ -79,7 +79,7 @@ class TableReader:
         expected, last = self._table.low, self._table.high
         if not last:
             return
-        for block in self._blocks():
+        for block in sound_blocks(self._table):
             places = block.header.places
             if places[0] < expected or places[-1] > last:
                 continue  # from another place, or another table
@@ -105,31 +105,35 @@ class TableReader:
                 payloads += sound
         return places, payloads
 
-    def _blocks(self) -> Iterator[Block]:
-        """Every block whose header is sound, as far as SQLite gets at them.
-
-        How many there are cannot be asked of a damaged file; there are no more than records.
-        """
-        connection = self._table.connect()
-        if connection is None:
-            return  # nothing of it can be read: all is one hole
-        with closing(connection):
-            for number in range(1, self._table.description.row_count + 1):
-                block = self._block(connection, number)
-                if block is not None:
-                    yield block
-
-    def _block(self, connection: sqlite3.Connection, number: int) -> Block | None:
-        try:
-            _, checksum, header, records = connection.execute(_ROW, (number,)).fetchone()
-            if header_checksum(self._table.description.table_id, header) == checksum:
-                return decode_block(header, records)
-        except UNREADABLE:  # a row that is missing is a `TypeError`
-            return None
-        return None
-
     def _lose(self, start: bytes, stop: bytes) -> None:
         self._table.condemn("some of its records cannot be read")
         self._holes.append((start, stop))
         first, last = position_of(start).partition, position_of(stop).partition
         self.lost_partitions.update(range(first, last + 1))
+
+
+def sound_blocks(table: SSTable) -> Iterator[Block]:
+    """Every block whose header is sound, as far as SQLite gets at them. Raises as `connect` does.
+
+    How many there are cannot be asked of a damaged file; there are no more than records.
+    """
+    connection = table.connect()
+    if connection is None:
+        return  # nothing of it can be read: all is one hole
+    with closing(connection):
+        for number in range(1, table.description.row_count + 1):
+            block = _block(connection, table.description.table_id, number)
+            if block is not None:
+                yield block
+                if block.header.places[-1] == table.high:
+                    return
+
+
+def _block(connection: sqlite3.Connection, table_id: int, number: int) -> Block | None:
+    try:
+        _, checksum, header, records = connection.execute(_ROW, (number,)).fetchone()
+        if header_checksum(table_id, header) == checksum:
+            return decode_block(header, records)
+    except UNREADABLE:  # a row that is missing is a `TypeError`
+        return None
+    return None

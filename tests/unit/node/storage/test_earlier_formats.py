@@ -19,6 +19,7 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.identity import IS_COPY
 from kvctl_node.ownership.ring.key_hash import partition_of
 from kvctl_node.ports import Position, Record
+from kvctl_node.storage.database import PAGE_BYTES
 from kvctl_node.storage.disk.disk_mark import IS_BEHIND
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.formats import FORMAT_VERSION
@@ -214,6 +215,30 @@ def test_a_damaged_record_stays_damaged_and_takes_no_other_with_it(nodes: Path) 
     for key in records.keys() - {lost}:
         assert engine.get(partition_of(key, PARTITIONS), key) == records[key]
     engine.close()
+
+
+def test_a_page_that_cannot_be_read_takes_no_records_of_other_pages_with_it(nodes: Path) -> None:
+    home = nodes / "n2"
+    whole = shutil.copytree(home, nodes / "whole")
+    upgrade(whole)
+    records, _ = held(whole)
+    path = min((home / "sstables").iterdir())
+    content = bytearray(path.read_bytes())
+    at = content.index(b"article") // PAGE_BYTES * PAGE_BYTES
+    page = bytes(content[at : at + PAGE_BYTES])
+    content[at : at + PAGE_BYTES] = bytes(PAGE_BYTES)
+    path.write_bytes(content)
+    upgrade(home)
+    engine = open_engine(home)
+    unreadable = set()
+    for key, record in records.items():
+        try:
+            assert engine.get(partition_of(key, PARTITIONS), key) == record
+        except CorruptRecordError:
+            unreadable.add(key)
+    engine.close()
+    assert unreadable
+    assert [key for key in unreadable if key not in page] == []
 
 
 def test_what_a_hint_puts_in_the_place_of_a_damaged_record_is_doubted(nodes: Path) -> None:
