@@ -28,7 +28,7 @@ from kvctl_node.storage.database import (
 from kvctl_node.storage.disk.directory_lock import lock_directory
 from kvctl_node.storage.disk.disk_mark import IS_BEHIND, NOTED_INODE
 from kvctl_node.storage.formats import FORMAT_VERSION, from_4
-from kvctl_node.storage.formats.old_hints import OldHint, stored_hints, with_hint
+from kvctl_node.storage.formats.old_hints import Changes, OldHint, all_hints, with_hint
 from kvctl_node.storage.hint_queues import SqliteHintQueues
 from kvctl_node.storage.metadata import Metadata
 from kvctl_node.storage.tables.manifest import list_table
@@ -40,6 +40,7 @@ from kvctl_node.storage.tables.table_set import TableSet
 LOST_RECORDS = "some of its records were damaged"
 """Why it is to compare what it holds with its peers."""
 BLOOM_BITS_PER_KEY = StorageConfig().bloom_bits_per_key
+MEMTABLE_BYTES = StorageConfig().memtable_bytes
 _VERSION_AT = 60
 """Where the first page of an SQLite database has its `user_version`."""
 _VERSION = Struct(">I")
@@ -136,6 +137,10 @@ class _Conversion:
         self._is_first = database.format == from_4.FROM
         self._tables = TableSet(home / "sstables", database)
         self._metadata = Metadata(database)
+        segment, sequence = self._tables.released
+        self._sequence = sequence
+        """The last batch of the log that was read."""
+        self._memtable = Memtable(segment + 1)
 
     def run(self, owner: str, forgotten_ms: int) -> None:
         """All of it in one transaction."""
@@ -145,8 +150,9 @@ class _Conversion:
                 for old in reversed(self._tables.newest_first):
                     table_id = next(self._tables.new_ids)
                     self._take(from_4.renewed_table(old, table_id, self._advance), [old])
-            self._flush_log()
-            self._database.write_notes()
+            changes = self._replay_log()
+            self._make_notes_of_hints(changes)
+            self._flush()
             self._database.execute(f"PRAGMA user_version = {FORMAT_VERSION}")
             self._advance(0)
         self._advance(0)
@@ -172,37 +178,49 @@ class _Conversion:
     def _renew(self, copy: from_4.Copy) -> from_4.Copy:
         return from_4.renewed(copy) if self._is_first else copy
 
-    def _flush_log(self) -> None:
-        """Make a table of what the log holds, and of the records that get hints."""
-        database, tables = self._database, self._tables
-        segment, sequence = tables.released
-        memtable = Memtable(segment + 1)
-        memtable.last_sequence = sequence
-        hints: dict[tuple[str, bytes], OldHint | None] = {
-            (hint.target, hint.key): hint for hint in stored_hints(database)
-        }
-        for memtable.last_sequence, _, batch in read_log(database, sequence):
-            entries, changes = decode_batch(batch, _BATCH_DECODER)
+    def _replay_log(self) -> Changes:
+        """Put its records, and empty it; returns what it says of hints."""
+        changes: Changes = {}
+        for sequence, _, batch in read_log(self._database, self._sequence):
+            self._sequence = sequence
+            entries, hints = decode_batch(batch, _BATCH_DECODER)
             for partition, key, record in entries:
-                memtable.put(partition, key, None if record is None else self._renew(record))
-            hints.update({(target, key): hint for target, key, hint in changes})
+                self._put(partition, key, None if record is None else self._renew(record))
+            changes.update({(target, key): hint for target, key, hint in hints})
             self._advance(len(batch))
-        database.execute("DROP TABLE hints")
+        self._database.execute("DELETE FROM log")
+        return changes
+
+    def _make_notes_of_hints(self, changes: Changes) -> None:
+        database = self._database
+        database.execute("ALTER TABLE hints RENAME TO old_hints")
         database.execute(table_sql(HINTS_TABLE))
         queues = SqliteHintQueues(database)
-        for hint in hints.values():
-            if hint is not None:
-                held = with_hint(self._held(memtable, hint), self._renew(hint), queues)
-                memtable.put(hint.partition, hint.key, held)
-        table_id = next(tables.new_ids)
-        table = flush(tables.directory, memtable, table_id, BLOOM_BITS_PER_KEY, self._on_step)
-        self._take(table, ())
-        database.execute("DELETE FROM log")
+        for hint in all_hints(database, changes):
+            record = with_hint(self._held(hint), self._renew(hint), queues)
+            self._put(hint.partition, hint.key, record)
+        database.execute("DROP TABLE old_hints")
 
-    def _held(self, memtable: Memtable, hint: OldHint) -> Record | None:
+    def _put(self, partition: int, key: bytes, record: Record | None) -> None:
+        if self._memtable.memory_bytes >= MEMTABLE_BYTES:
+            self._flush()
+        self._memtable.put(partition, key, record)
+
+    def _flush(self) -> None:
+        """What is in memory becomes a table, and rows of the database."""
+        full, tables = self._memtable, self._tables
+        full.last_sequence = self._sequence
+        table_id = next(tables.new_ids)
+        self._take(flush(tables.directory, full, table_id, BLOOM_BITS_PER_KEY, self._on_step), ())
+        tables.answers.clear()
+        self._memtable = Memtable(full.segment + 1)
+        self._database.write_notes()
+        self._database.notes.clear()
+
+    def _held(self, hint: OldHint) -> Record | None:
         """What the node holds of a hinted key."""
-        if hint.key in memtable.entries:
-            return memtable.entries[hint.key]
+        if hint.key in self._memtable.entries:
+            return self._memtable.entries[hint.key]
         try:
             return self._tables.find(hint.partition, hint.key)
         except CorruptRecordError:

@@ -28,16 +28,22 @@ class OldHint(msgspec.Struct, array_like=True):
 
 _decoder = msgspec.msgpack.Decoder(OldHint)
 
+Changes = dict[tuple[str, bytes], OldHint | None]
+"""What the log says of hints, by target and key; None: it was removed."""
 
-def stored_hints(database: Database) -> Iterator[OldHint]:
-    """Those in their table. A damaged one is given up, as ever: another replica has what it held.
 
-    Raises `sqlite3.Error`.
+def all_hints(database: Database, changes: Changes) -> Iterator[OldHint]:
+    """All hints, one at a time, from the table `old_hints` and the log. Raises `sqlite3.Error`.
+
+    A damaged one is given up, as ever: another replica has what it held.
     """
-    rows = database.execute("SELECT target, key, checksum, hint FROM hints")
+    rows = database.execute("SELECT target, key, checksum, hint FROM old_hints")
     for target, key, checksum, data in rows:
+        if (target, key) in changes:
+            continue
         if isinstance(data, bytes) and crc32(data, crc32(key, crc32(target.encode()))) == checksum:
             yield _decoder.decode(data)
+    yield from filter(None, changes.values())
 
 
 def with_hint(record: Record | None, old: OldHint, queues: HintQueues) -> Record:

@@ -6,8 +6,11 @@ import os
 import shutil
 import signal
 import sqlite3
+import tracemalloc
 from collections.abc import Callable
+from itertools import product
 from pathlib import Path
+from zlib import crc32
 
 import msgspec
 import pytest
@@ -22,13 +25,14 @@ from kvctl_node.ports import Position, Record
 from kvctl_node.storage.database import PAGE_BYTES
 from kvctl_node.storage.disk.disk_mark import IS_BEHIND
 from kvctl_node.storage.engine import SqliteStorageEngine
-from kvctl_node.storage.formats import FORMAT_VERSION
+from kvctl_node.storage.formats import FORMAT_VERSION, conversion
 from kvctl_node.storage.formats.conversion import (
     LOST_RECORDS,
     bring_up_to_date,
     data_bytes,
     format_of,
 )
+from kvctl_node.storage.formats.old_hints import OldHint
 from kvctl_node.storage.metadata import checksum_of
 from tests.earlier.stores import expected, unpack
 
@@ -239,6 +243,33 @@ def test_a_page_that_cannot_be_read_takes_no_records_of_other_pages_with_it(node
     engine.close()
     assert unreadable
     assert [key for key in unreadable if key not in page] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("data_format", [5])
+def test_hints_are_not_in_memory_all_at_once(nodes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each key has two, which do not meet in one memtable."""
+    home, targets = nodes / "n4", ("n7", "n8")
+    keys = {b"hinted-%d" % number for number in range(400)}
+    content = bytes(20_000)
+    with sqlite3.connect(home / "data.sqlite") as database:
+        for target, key in product(targets, keys):
+            hint = OldHint(target, partition_of(key, PARTITIONS), key, content, b"", b"", 1, True)
+            data = msgspec.msgpack.encode(hint)
+            row = (target, key, crc32(target.encode() + key + data), data)
+            database.execute("INSERT INTO hints VALUES (?, ?, ?, ?)", row)
+    database.close()
+    monkeypatch.setattr(conversion, "MEMTABLE_BYTES", 500_000)
+    tracemalloc.start()
+    try:
+        upgrade(home)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < len(keys) * len(content) / 2
+    records, hinted = held(home)
+    assert [hinted[target] for target in targets] == [keys, keys]
+    assert {records[key].content for key in keys} == {content}
 
 
 def test_what_a_hint_puts_in_the_place_of_a_damaged_record_is_doubted(nodes: Path) -> None:
