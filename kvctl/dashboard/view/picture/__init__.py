@@ -4,5 +4,5 @@
 * `observation`: the data of a feed.
 * `reduce`: computes the next view from a view and an observation.
 * `center_quorum`: the quorum of a cluster with several data centers.
-* `condition`: which nodes are up.
+* `event_sequence`: the order of a node's events. `condition`: which nodes are up.
 """

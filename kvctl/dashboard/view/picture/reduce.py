@@ -15,6 +15,7 @@ from msgspec.structs import asdict, replace
 
 from kvctl.dashboard.view.picture.center_quorum import quorum_within
 from kvctl.dashboard.view.picture.condition import beliefs_about
+from kvctl.dashboard.view.picture.event_sequence import EventPosition
 from kvctl.dashboard.view.picture.observation import (
     ClusterSeen,
     ConflictsSeen,
@@ -184,7 +185,7 @@ def _hints(view: ClusterView, answer: NodeAnswered) -> Mapping[tuple[str, str], 
 
 def _on_event(view: ClusterView, event: NodeEvent) -> ClusterView:
     node = view.nodes.get(event.node)
-    place = (event.generation, event.seq)
+    place = EventPosition(event.generation, event.seq)
     if node is None or (node.last_event is not None and place <= node.last_event):
         return view
     is_shown = event.kind not in KEY_EVENTS  # these would displace rare events

@@ -16,6 +16,7 @@ from functools import cached_property
 
 import msgspec
 
+from kvctl.dashboard.view.picture.event_sequence import EventPosition
 from kvctl.dashboard.view.picture.observation import (
     ConflictsSeen,
     DeclaredNode,
@@ -95,8 +96,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     rates: Rates = Rates()
     heartbeat_ages_ms: tuple[int, ...] = ()
     """Age of its newest heartbeat, at the peer that knows the newest; oldest sample first."""
-    last_event: tuple[int, int] | None = None
-    """Generation and number, which order its events even if its clock is wrong."""
+    last_event: EventPosition | None = None
     load: tuple[LoadSample, ...] = ()
     """Oldest first."""
 
