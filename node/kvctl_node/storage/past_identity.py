@@ -25,14 +25,24 @@ class PastIdentity(msgspec.Struct, frozen=True):
 
 def read_past_identity(home: Path) -> PastIdentity | None:
     """The numbers on a stopped node's disk; zeros if it never stored any; None if unreadable."""
-    path = home / DATABASE_FILE
-    if not path.exists():
+    if not (home / DATABASE_FILE).exists():
         return PastIdentity()
     try:
-        with closing(sqlite3.connect(path)) as database:
-            rows = database.execute(
-                "SELECT name, value FROM metadata WHERE name IN ('generation', 'actor_epoch')"
-            )
-            return PastIdentity(**{str(name): int(value) for name, value in rows})
-    except (sqlite3.Error, ValueError, TypeError):
+        noted = read_metadata(home)
+        numbers = {name: int(noted.get(name, 0)) for name in ("generation", "actor_epoch")}
+    except (sqlite3.Error, OSError, ValueError, TypeError):
         return None
+    return PastIdentity(**numbers)
+
+
+def read_metadata(home: Path) -> dict[str, bytes]:
+    """What a stopped node has noted. Raises `sqlite3.Error`, `OSError`.
+
+    The database is only read, so its write-ahead log stays: the node looks for damage in it.
+    """
+    uri = f"{(home / DATABASE_FILE).absolute().as_uri()}?mode=ro"
+    try:
+        with closing(sqlite3.connect(uri, uri=True)) as database:
+            return dict(database.execute("SELECT name, value FROM metadata"))
+    finally:
+        (home / f"{DATABASE_FILE}-shm").unlink(missing_ok=True)  # SQLite made it, and leaves it

@@ -112,7 +112,6 @@ def bring_up_to_date(home: Path, *, owner: str, reap_grace_ms: int, advance: Adv
                 # If it was killed after its transaction, only the write-ahead log had that.
                 if database.format < FORMAT_VERSION:
                     _Conversion(home, database, advance).run(owner, wrote_ms - reap_grace_ms)
-            (home / f"{DATABASE_FILE}-shm").unlink(missing_ok=True)  # of who looked at the mark
     except (sqlite3.Error, UnicodeDecodeError) as error:
         raise opening_error(error, home) from error
     except OSError as error:
@@ -122,9 +121,13 @@ def bring_up_to_date(home: Path, *, owner: str, reap_grace_ms: int, advance: Adv
 
 
 def _last_write_ms(home: Path) -> int:
-    """When the node last wrote: what it may have forgotten by then, it has not forgotten since."""
-    files = (home / DATABASE_FILE, home / (DATABASE_FILE + WAL_SUFFIX))
-    return max(path.stat().st_mtime_ns for path in files if path.exists()) // 1_000_000
+    """When the node last wrote: what it may have forgotten by then, it has not forgotten since.
+
+    An empty write-ahead log is left by whoever only reads the database.
+    """
+    paths = (home / DATABASE_FILE, home / (DATABASE_FILE + WAL_SUFFIX))
+    files = [path.stat() for path in paths if path.exists()]
+    return max(file.st_mtime_ns for file in files if file.st_size) // 1_000_000
 
 
 class _Conversion:

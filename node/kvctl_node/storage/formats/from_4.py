@@ -22,11 +22,11 @@ from zlib import crc32
 import msgspec
 from mmh3 import mmh3_x64_128_digest
 
-from kvctl_node.config.node_directory import DATABASE_FILE
 from kvctl_node.ports import Record
 from kvctl_node.storage.disk.disk_mark import MARK_FILE, NOTED_INODE
 from kvctl_node.storage.durable_file import sync_directory, sync_file
 from kvctl_node.storage.formats.old_hints import OldHint
+from kvctl_node.storage.past_identity import read_metadata
 from kvctl_node.storage.record_codec import decode_payload, encode_payload
 from kvctl_node.storage.tables.block import Block, BlockHeader, header_checksum
 from kvctl_node.storage.tables.sstable import SSTable
@@ -45,14 +45,9 @@ _decode = msgspec.msgpack.Decoder().decode
 def disk_mark(home: Path) -> tuple[int, int]:
     """When the disk began, in nanoseconds: as its database noted, and as its mark says (0: gone).
 
-    They differ in a copy. The database is only read, and its write-ahead log stays. Raises
-    `sqlite3.Error`, `OSError`.
+    They differ in a copy. Raises `sqlite3.Error`, `OSError`.
     """
-    uri = f"{(home / DATABASE_FILE).as_uri()}?mode=ro"
-    with closing(sqlite3.connect(uri, uri=True)) as database:
-        query = "SELECT value FROM metadata WHERE name = ?"
-        noted = database.execute(query, (NOTED_INODE,)).fetchone()
-    return began_ns(home, noted and noted[0])
+    return began_ns(home, read_metadata(home).get(NOTED_INODE))
 
 
 def began_ns(home: Path, noted: bytes | None) -> tuple[int, int]:

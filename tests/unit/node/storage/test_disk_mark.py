@@ -14,6 +14,7 @@ from kvctl_node.errors import DataDirectoryError, DirectoryGoneError
 from kvctl_node.membership.identity import IS_COPY
 from kvctl_node.storage.disk import disk_mark
 from kvctl_node.storage.disk.disk_mark import IS_BEHIND, IS_UNMARKED, MARK_FILE, DiskMark
+from kvctl_node.storage.past_identity import read_past_identity
 from tests.unit.node.storage.stores import fill, open_engine
 
 WAL = DATABASE_FILE + "-wal"
@@ -117,6 +118,15 @@ def test_damage_in_what_was_checkpointed_already_is_noticed(tmp_path: Path) -> N
     """Its frames before the damage would put older pages over newer ones."""
     directory = killed(tmp_path / "n1", checkpointed=True)
     flip(directory / WAL, -100)
+    assert doubt(directory) == IS_BEHIND
+
+
+def test_a_look_at_the_past_of_a_stopped_node_hides_no_damage_from_it(tmp_path: Path) -> None:
+    directory = killed(tmp_path / "n1", checkpointed=True)
+    flip(directory / WAL, -3 * (FRAME_HEAD_BYTES + 4096) - 100)
+    files = set(directory.iterdir())
+    assert read_past_identity(directory) is not None
+    assert set(directory.iterdir()) == files
     assert doubt(directory) == IS_BEHIND
 
 

@@ -8,6 +8,7 @@ import signal
 import sqlite3
 import tracemalloc
 from collections.abc import Callable
+from contextlib import closing
 from itertools import product
 from pathlib import Path
 from zlib import crc32
@@ -25,7 +26,7 @@ from kvctl_node.ports import Position, Record
 from kvctl_node.storage.database import PAGE_BYTES
 from kvctl_node.storage.disk.disk_mark import IS_BEHIND
 from kvctl_node.storage.engine import SqliteStorageEngine
-from kvctl_node.storage.formats import FORMAT_VERSION, conversion
+from kvctl_node.storage.formats import FORMAT_VERSION, conversion, from_4
 from kvctl_node.storage.formats.conversion import (
     LOST_RECORDS,
     bring_up_to_date,
@@ -177,6 +178,18 @@ def test_a_disk_is_doubted_if_it_is_a_copy_or_if_its_log_is_damaged(nodes: Path)
     frames[len(frames) // 2] ^= 1
     log.write_bytes(frames)
     assert [doubt(home) for home in (moved, copied, damaged)] == ["", IS_COPY, IS_BEHIND]
+
+
+def test_a_look_at_the_mark_is_not_taken_for_a_write_of_the_node(nodes: Path) -> None:
+    """It can have forgotten only what was old when it last wrote."""
+    home = nodes / "n1"
+    with closing(sqlite3.connect(home / "data.sqlite")) as database:
+        database.execute("PRAGMA wal_checkpoint")  # as if it had been stopped, not killed
+    os.utime(home / "data.sqlite", (1000, 1000))
+    from_4.disk_mark(home)
+    upgrade(home)
+    with closing(open_engine(home)) as engine:
+        assert engine.metadata("reaped_through") == b"1000000"
 
 
 def damage(home: Path, key: bytes) -> None:
