@@ -44,8 +44,7 @@ a commit log whose tail is gone (`disk`). The node then rebuilds what it holds.
 0.7 µs for a get from the answer cache, 9 µs from a table, 1 µs for a key that is nowhere. A store
 of a million records takes some 80 MB of memory beside the interpreter's, with the defaults.
 
-**Also here**: `formats` opens what earlier versions wrote, `record_codec` is a record's bytes and
-checksum, `durable_file` makes a file survive a power loss, `past_identity` reads what a stopped
+**Also here**: `formats` opens what earlier versions wrote, `past_identity` reads what a stopped
 node was, and `crash_points` names every step at which tests end the process.
 
 **Why `sqlite3` and not `sqlitedict`**: node data needs one transaction per turn, a choice of

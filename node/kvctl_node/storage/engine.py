@@ -28,13 +28,13 @@ from kvctl_node.storage.crash_points import CrashPoint, OnStep
 from kvctl_node.storage.database import Database, opening_error, storage_error
 from kvctl_node.storage.disk.directory_lock import lock_directory
 from kvctl_node.storage.disk.disk_mark import NOTED_INODE, DiskMark
+from kvctl_node.storage.disk.durable_file import sync_directory, sync_file
 from kvctl_node.storage.disk.free_space import free_disk_bytes
-from kvctl_node.storage.durable_file import sync_directory, sync_file
 from kvctl_node.storage.hint_queues import SqliteHintQueues
 from kvctl_node.storage.metadata import ConflictedKeys, Metadata
-from kvctl_node.storage.record_codec import ABSENT
 from kvctl_node.storage.scan import scan_page
 from kvctl_node.storage.tables.memtable import Memtable
+from kvctl_node.storage.tables.record_codec import ABSENT
 from kvctl_node.storage.tables.table_set import TableSet
 
 TABLES_DIRECTORY = "sstables"

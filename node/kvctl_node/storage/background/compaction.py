@@ -31,9 +31,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kvctl_node.storage.crash_points import OnStep
-from kvctl_node.storage.record_codec import DROPPED_PAYLOAD
 from kvctl_node.storage.tables.bloom_filter import BloomFilter
 from kvctl_node.storage.tables.memtable import Batch
+from kvctl_node.storage.tables.record_codec import DROPPED_PAYLOAD
 from kvctl_node.storage.tables.sstable import SSTable
 from kvctl_node.storage.tables.sstable_writer import Span, build_table
 from kvctl_node.storage.tables.table_reader import TableReader

@@ -49,7 +49,7 @@ from kvctl_node.storage.background.threads import BackgroundThreads
 from kvctl_node.storage.commit_log import CommitLog
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
 from kvctl_node.storage.database import Database
-from kvctl_node.storage.durable_file import sync_file
+from kvctl_node.storage.disk.durable_file import sync_file
 from kvctl_node.storage.tables.memtable import Memtable
 from kvctl_node.storage.tables.sstable import SSTable
 from kvctl_node.storage.tables.sstable_writer import flush

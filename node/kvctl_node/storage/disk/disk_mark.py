@@ -42,7 +42,7 @@ from zlib import crc32
 
 from kvctl_node.errors import DataDirectoryError, DirectoryGoneError, StorageError
 from kvctl_node.membership.identity import IS_COPY
-from kvctl_node.storage.durable_file import sync_directory
+from kvctl_node.storage.disk.durable_file import sync_directory
 
 MARK_FILE = "disk.mark"
 NOTED_INODE = "disk_mark"

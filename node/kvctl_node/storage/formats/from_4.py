@@ -24,11 +24,11 @@ from mmh3 import mmh3_x64_128_digest
 
 from kvctl_node.ports import Record
 from kvctl_node.storage.disk.disk_mark import MARK_FILE, NOTED_INODE
-from kvctl_node.storage.durable_file import sync_directory, sync_file
+from kvctl_node.storage.disk.durable_file import sync_directory, sync_file
 from kvctl_node.storage.formats.old_hints import OldHint
 from kvctl_node.storage.past_identity import read_metadata
-from kvctl_node.storage.record_codec import decode_payload, encode_payload
 from kvctl_node.storage.tables.block import Block, BlockHeader, header_checksum
+from kvctl_node.storage.tables.record_codec import decode_payload, encode_payload
 from kvctl_node.storage.tables.sstable import SSTable
 from kvctl_node.storage.tables.sstable_writer import NEW_FILE
 from kvctl_node.storage.tables.table_reader import sound_blocks

@@ -1,6 +1,7 @@
 """SSTables: immutable, sorted files of records.
 
 * `sstable`, `sstable_writer`, `block`: reading one, writing one, and the rows it is made of.
+* `record_codec`: the bytes of a record in a block, and the marker of a removed one.
 * `bloom_filter`: which tables certainly do not hold a key.
 * `manifest`, `table_set`: which tables make up the store; on disk, and in memory.
 * `answer_cache`: what tables answered lately.

@@ -21,7 +21,7 @@ kept.
 from __future__ import annotations
 
 from kvctl_node.ports import Record
-from kvctl_node.storage.record_codec import ABSENT, Absent
+from kvctl_node.storage.tables.record_codec import ABSENT, Absent
 
 BUDGET_BYTES = 16 * 1024 * 1024
 """Of both generations; for a while after a flush the old one is as large as a memtable."""

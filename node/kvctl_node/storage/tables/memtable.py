@@ -24,8 +24,8 @@ from collections.abc import Iterator, Sequence
 
 from kvctl_node.ownership.ring.key_hash import PlacedKeys
 from kvctl_node.ports import Record
-from kvctl_node.storage.record_codec import ABSENT, encode_payload
 from kvctl_node.storage.tables.block import place_of, places_of, position_of
+from kvctl_node.storage.tables.record_codec import ABSENT, encode_payload
 
 ENTRY_OVERHEAD_BYTES = 320
 """What CPython needs per entry beside the bytes of key and content: a Record, the headers of four

@@ -28,9 +28,9 @@ import msgspec
 
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position, Record
-from kvctl_node.storage.record_codec import ABSENT, Absent, decode_payload
 from kvctl_node.storage.tables.block import Block, decode_block, header_checksum, place_of
 from kvctl_node.storage.tables.bloom_filter import BloomFilter
+from kvctl_node.storage.tables.record_codec import ABSENT, Absent, decode_payload
 
 PAGE_CACHE_KIB = 256
 COLUMNS = "first, checksum, header, records"

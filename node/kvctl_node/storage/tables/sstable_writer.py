@@ -22,7 +22,7 @@ from zlib import crc32
 
 from kvctl_node.ownership.ring.key_hash import hash_of
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
-from kvctl_node.storage.durable_file import sync_directory, sync_file
+from kvctl_node.storage.disk.durable_file import sync_directory, sync_file
 from kvctl_node.storage.tables.block import (
     encode_block,
     entries_per_block,

@@ -17,10 +17,10 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ownership.ring.key_hash import KeyHash, hash_of
 from kvctl_node.ports import Record
 from kvctl_node.storage.database import Database
-from kvctl_node.storage.record_codec import ABSENT
 from kvctl_node.storage.tables.answer_cache import AnswerCache
 from kvctl_node.storage.tables.block import place_of
 from kvctl_node.storage.tables.manifest import list_table, listed_tables
+from kvctl_node.storage.tables.record_codec import ABSENT
 from kvctl_node.storage.tables.sstable import SSTable
 
 

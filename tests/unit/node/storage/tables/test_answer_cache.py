@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl_node.ports import Record
-from kvctl_node.storage.record_codec import ABSENT
 from kvctl_node.storage.tables.answer_cache import ANSWER_OVERHEAD_BYTES, AnswerCache
+from kvctl_node.storage.tables.record_codec import ABSENT
 from tests.unit.node.storage.stores import flush, flushed, holds, key, open_engine
 
 BUDGET = 40 * ANSWER_OVERHEAD_BYTES

@@ -14,9 +14,9 @@ import pytest
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
 from kvctl_node.storage.crash_points import ignore_step
-from kvctl_node.storage.record_codec import ABSENT, encode_payload
 from kvctl_node.storage.tables.block import place_of
 from kvctl_node.storage.tables.memtable import Memtable
+from kvctl_node.storage.tables.record_codec import ABSENT, encode_payload
 from kvctl_node.storage.tables.sstable import SSTable
 from kvctl_node.storage.tables.sstable_writer import flush
 from tests.unit.node.storage.stores import key, record
