@@ -34,7 +34,3 @@ class CrashPoint(StrEnum):
 
 OnStep = Callable[[CrashPoint], None]
 """Called on the loop's thread or the background thread, wherever the step happens."""
-
-
-def ignore_step(point: CrashPoint) -> None:
-    """What is usually done at a crash point: nothing."""

@@ -35,9 +35,8 @@ from kvctl_node.storage.metadata import ConflictedKeys, Metadata
 from kvctl_node.storage.scan import scan_page
 from kvctl_node.storage.tables.memtable import Memtable
 from kvctl_node.storage.tables.record_codec import ABSENT
-from kvctl_node.storage.tables.table_set import TableSet
+from kvctl_node.storage.tables.table_set import TABLES_DIRECTORY, TableSet
 
-TABLES_DIRECTORY = "sstables"
 SEGMENT_BYTES_FACTOR = 4
 """A log segment this many times the memtable limit is cut even if its memtable is small: a key that
 is overwritten for ever must not make the log grow for ever."""

@@ -12,47 +12,54 @@ the frames before it put older pages over newer ones. So it is not enough to kno
 (`disk_mark`), and this is looked at as well.
 
 The layout (sqlite.org/fileformat2.html, section 4): a header of 32 bytes, then frames of 24 bytes
-and a page each, big-endian. A frame belongs to this log if it has the header's two salts, and ends
-a transaction if its second field, the size of the database, is not 0.
+and a page each, big-endian. A frame belongs to this log if it has the header's two salts. Its
+first field is the number of its page. It ends a transaction if its second field, the size of the
+database, is not 0.
 """
 
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 _HEADER = struct.Struct(">8xI4xII8x")
-_FRAME = struct.Struct(">4xIII8x")
+_FRAME = struct.Struct(">IIII8x")
 _PAGE_BYTES_MAX = 65536
 
 
-def has_unreplayed_commits(path: Path, replayed_frames: int) -> bool:
-    """Whether whole transactions stand behind the first `replayed_frames`. Raises `OSError`.
+class Frame(NamedTuple):
+    """One page that a transaction wrote."""
 
-    Reads 24 bytes a frame.
-    """
+    page_number: int
+    ends_transaction: bool
+    page: bytes
+    """Shorter than a page if the file ends in it."""
+
+
+def has_unreplayed_commits(path: Path, replayed_frames: int) -> bool:
+    """Whether whole transactions stand behind the first `replayed_frames`. Raises `OSError`."""
+    ends = [frame.ends_transaction for frame in frames(path, skip=replayed_frames)]
+    return any(ends[:-1])
+
+
+def frames(path: Path, skip: int = 0) -> Iterator[Frame]:
+    """The frames of a write-ahead log, sound or not, after the first `skip`. Raises `OSError`."""
     try:
         file = path.open("rb")
     except FileNotFoundError:
-        return False
+        return
     with file:
         header = file.read(_HEADER.size)
         if len(header) < _HEADER.size:
-            return False
+            return
         page_bytes, *salts = _HEADER.unpack(header)
         if not 512 <= page_bytes <= _PAGE_BYTES_MAX:
-            return False  # the header is damaged; what the log should hold, the disk mark knows
-        stride = _FRAME.size + page_bytes
-        place = _HEADER.size + replayed_frames * stride
-        ends_here = False
-        while True:
-            file.seek(place)
-            frame = file.read(_FRAME.size)
-            if len(frame) < _FRAME.size:
-                return False
-            database_pages, *own_salts = _FRAME.unpack(frame)
+            return  # the header is damaged; what the log should hold, the disk mark knows
+        file.seek(_HEADER.size + skip * (_FRAME.size + page_bytes))
+        while len(head := file.read(_FRAME.size)) == _FRAME.size:
+            page_number, database_pages, *own_salts = _FRAME.unpack(head)
+            page = file.read(page_bytes)
             if own_salts == salts:
-                if ends_here:
-                    return True  # it went on after the end of a transaction
-                ends_here = bool(database_pages)
-            place += stride
+                yield Frame(page_number, bool(database_pages), page)

@@ -20,6 +20,7 @@ from kvctl_node.storage.commit_log import LogEntry, decode_batch, read_log
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.database import (
     HINTS_TABLE,
+    PAGE_BYTES,
     WAL_SUFFIX,
     Database,
     opening_error,
@@ -27,6 +28,7 @@ from kvctl_node.storage.database import (
 )
 from kvctl_node.storage.disk.directory_lock import lock_directory
 from kvctl_node.storage.disk.disk_mark import IS_BEHIND, NOTED_INODE
+from kvctl_node.storage.disk.wal_tail import frames
 from kvctl_node.storage.formats import FORMAT_VERSION, from_4
 from kvctl_node.storage.formats.old_hints import Changes, OldHint, all_hints, with_hint
 from kvctl_node.storage.hint_queues import SqliteHintQueues
@@ -35,7 +37,7 @@ from kvctl_node.storage.tables.manifest import list_table
 from kvctl_node.storage.tables.memtable import Memtable
 from kvctl_node.storage.tables.sstable import SSTable
 from kvctl_node.storage.tables.sstable_writer import flush
-from kvctl_node.storage.tables.table_set import TableSet
+from kvctl_node.storage.tables.table_set import TABLES_DIRECTORY, TableSet
 
 LOST_RECORDS = "some of its records were damaged"
 """Why it is to compare what it holds with its peers."""
@@ -44,8 +46,6 @@ MEMTABLE_BYTES = StorageConfig().memtable_bytes
 _VERSION_AT = 60
 """Where the first page of an SQLite database has its `user_version`."""
 _VERSION = Struct(">I")
-_LOG_HEADER = Struct(">8xI20x")
-_FRAME = Struct(">I20x")
 
 _OldBatch = tuple[list[LogEntry], list[tuple[str, bytes, OldHint | None]]]
 """What one turn wrote: records, and hints (None: removed)."""
@@ -71,17 +71,9 @@ def format_of(home: Path) -> int:
 
 def _format_in_log(path: Path) -> int:
     """What the first transaction says; for a database that was never written back to its file."""
-    try:
-        file = path.open("rb")
-    except FileNotFoundError:
-        return 0
-    with file:
-        header = file.read(_LOG_HEADER.size)
-        page_bytes = _LOG_HEADER.unpack(header)[0] if len(header) == _LOG_HEADER.size else 0
-        while len(frame := file.read(_FRAME.size)) == _FRAME.size:
-            page = file.read(page_bytes)
-            if _FRAME.unpack(frame)[0] == 1 and len(page) == page_bytes > _VERSION_AT:
-                return int(_VERSION.unpack_from(page, _VERSION_AT)[0])
+    for frame in frames(path):
+        if frame.page_number == 1 and len(frame.page) == PAGE_BYTES:
+            return int(_VERSION.unpack_from(frame.page, _VERSION_AT)[0])
     return 0
 
 
@@ -92,7 +84,7 @@ def is_older(version: int) -> bool:
 
 def data_bytes(home: Path) -> int:
     """What the files with data in a directory take. Raises `OSError`."""
-    files = [*home.glob(f"{DATABASE_FILE}*"), *home.glob("sstables/*.sqlite")]
+    files = [*home.glob(f"{DATABASE_FILE}*"), *home.glob(f"{TABLES_DIRECTORY}/*.sqlite")]
     return sum(path.stat().st_size for path in files)
 
 
@@ -138,7 +130,7 @@ class _Conversion:
         self._database = database
         self._advance = advance
         self._is_first = database.format == from_4.FROM
-        self._tables = TableSet(home / "sstables", database)
+        self._tables = TableSet(home / TABLES_DIRECTORY, database)
         self._metadata = Metadata(database)
         segment, sequence = self._tables.released
         self._sequence = sequence

@@ -23,6 +23,8 @@ from kvctl_node.storage.tables.manifest import list_table, listed_tables
 from kvctl_node.storage.tables.record_codec import ABSENT
 from kvctl_node.storage.tables.sstable import SSTable
 
+TABLES_DIRECTORY = "sstables"
+
 
 class TableSet:
     """All tables the manifest names, open for reading on the loop's thread."""

@@ -13,7 +13,6 @@ import pytest
 
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
-from kvctl_node.storage.crash_points import ignore_step
 from kvctl_node.storage.tables.block import place_of
 from kvctl_node.storage.tables.memtable import Memtable
 from kvctl_node.storage.tables.record_codec import ABSENT, encode_payload
@@ -37,7 +36,7 @@ def made(directory: Path, table_id: int = 1) -> SSTable:
     memtable = Memtable(table_id)
     for number in HELD:
         memtable.put(number // 40, key(number), record(number))
-    return flush(directory, memtable, table_id, 10, ignore_step)
+    return flush(directory, memtable, table_id, 10, lambda step: None)
 
 
 def read_from(table: SSTable, start: Position) -> list[tuple[bytes, bytes]]:
