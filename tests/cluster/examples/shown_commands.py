@@ -9,7 +9,7 @@ an `sh` block is typed from `kvctl up` on, and the next `text` block is its outp
 * The output of a command may be left out, except after `-q`, which promises that there is none.
 * `^C` at the end means that a reader presses Ctrl-C there.
 * The dashboard is left with q.
-
+* A load is made light, and the faults of a check are the same in every run.
 
 A `toml` block is the reader's file `mine.toml`. `python` blocks are run at the end: those that have
 tests by pytest, together.
@@ -40,12 +40,15 @@ _PROMPT = "$ "
 _CODE = "    "
 _PORT = "6380"
 """The one that pages name. A free one is taken in its place."""
+_LIGHTER = {"kvctl check ": " --rate 100 --seed 5", "kvctl bench ": " --time 300ms --keys 1000"}
+"""How a command begins → what is typed behind it. Of an option given twice, the later counts."""
 _INTERRUPT = "^C"
 _LEFT_EARLY = 130
 _PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)
 _TOML = re.compile(r"```toml\n(.*?)```", re.DOTALL)
 _NUMBER = re.compile(r"\d+([.,:]\d+)*(m?s\b)?")
-_NODES = re.compile(r"n0(,?n0)+")
+_REPEATED = re.compile(r"""(n0|"n0"|\["n0",0\])(,?\1)+""")
+"""Nodes in a list, and the entries of a clock in JSON."""
 
 
 class ShownCommand(NamedTuple):
@@ -105,7 +108,7 @@ def agrees(shown: str, printed: str) -> bool:
 
 def _essence(text: str) -> str:
     """The words: no spaces, all numbers alike, and so are lists of nodes and clocks."""
-    return _NODES.sub("n0", "".join(_NUMBER.sub("0", text).split()))
+    return _REPEATED.sub(r"\1", "".join(_NUMBER.sub("0", text).split()))
 
 
 class Reader:
@@ -129,8 +132,10 @@ class Reader:
 
     def type(self, shown: ShownCommand) -> tuple[str, int]:
         """Type it at a terminal. Returns what the screen shows at the end, and the exit code."""
+        line = shown.command.replace(_PORT, self._port)
+        line += "".join(more for begin, more in _LIGHTER.items() if line.startswith(begin))
         with Terminal(
-            [shown.command.replace(_PORT, self._port)],
+            [line],
             columns=COLUMNS,
             rows=ROWS,
             environment=self.environment,

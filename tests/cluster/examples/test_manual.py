@@ -25,6 +25,7 @@ def test_what_a_page_shows_works_and_prints_what_stands_there(
     [
         ("stored k on n2, n1.", "stored k on n1, n3,\nn2.", True),
         ("done after 3.01s.", "done after 12s.", True),
+        ('version=[["n1",1]] by ["n1"]', 'version=[["n1",2],["n3",1]] by ["n3","n1"]', True),
         ("one ... end", "one and more end", True),
         ("2 versions", "2 values", False),
         ("done.", "done. But not all.", False),

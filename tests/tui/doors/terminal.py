@@ -117,7 +117,7 @@ class Terminal:
         deadline_s = time.monotonic() + within_s
         while self.process.poll() is None:
             assert time.monotonic() < deadline_s, f"it does not end; the screen shows\n{self.text}"
-            self.read(0.1)
+            self.read(0.02)
         while self.read(0):
             pass
         return self.process.returncode
