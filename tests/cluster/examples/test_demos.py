@@ -56,10 +56,6 @@ def played(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
 @pytest.mark.parametrize("name", PLAYED)
 def test_the_demo_holds_on_real_processes(name: str, tmp_path: Path) -> None:
     result, code = played(tmp_path, "demo", name, "--timing", "fast")
-    if (
-        result["verdict"] == "undecided"
-    ):  # no verdict: a stalled machine, say; a No is never retried
-        result, code = played(tmp_path, "demo", name, "--timing", "fast")
     assert (result["verdict"], code) == ("holds", 0), result
     assert len(result["checks"]) >= 5
 

@@ -113,8 +113,7 @@ def test_a_paused_node_stands_still_until_it_is_resumed(three_nodes: Cluster) ->
 def test_a_pause_for_a_time_is_lifted_by_itself(
     three_nodes: Cluster, eventually: Eventually
 ) -> None:
-    three_nodes.pause("n1", for_s=0.3)
-    assert states(three_nodes)["n1"] == "paused"
+    assert three_nodes.pause("n1", for_s=0.3) == ("n1",)
     eventually(lambda: states(three_nodes)["n1"] == "up")
     eventually(lambda: find_deferred(three_nodes.directory.path) == [])
 

@@ -9,11 +9,12 @@ from kvctl.cluster.observe.facts import DoctorFinding
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 
 CONFIG = ClusterConfig(
-    nodes=(NodeSpec(name="n1", client_port=21000, peer_port=21001, event_port=21002),),
+    nodes=(NodeSpec(name="n1", client_port=15000, peer_port=15001, event_port=15002),),
     quorum=QuorumConfig(n=1, r=1, w=1),
     cluster_id="1" * 32,
     name="shop",
 )
+"""Its ports lie below those that kvctl and the system give to the servers of other tests."""
 
 
 def examine(home: Path, *, fix: bool = False) -> list[DoctorFinding]:

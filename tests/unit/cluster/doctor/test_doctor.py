@@ -184,7 +184,7 @@ def test_a_port_taken_from_a_stopped_node_is_named(home: Path, shop: ClusterDire
         listener.bind(("127.0.0.1", 0))
         listener.listen()
         port = listener.getsockname()[1]
-        spec = NodeSpec(name="n1", client_port=port, peer_port=21001, event_port=21002)
+        spec = NodeSpec(name="n1", client_port=port, peer_port=15001, event_port=15002)
         shop.save(
             ClusterConfig(
                 nodes=(spec,), quorum=CONFIG.quorum, cluster_id=CONFIG.cluster_id, name="shop"

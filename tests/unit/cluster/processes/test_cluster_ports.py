@@ -6,6 +6,7 @@ import os
 import random
 import socket
 from collections.abc import Iterator
+from unittest.mock import Mock
 
 import psutil
 import pytest
@@ -52,19 +53,15 @@ def test_ports_of_clusters_that_are_down_are_left_alone() -> None:
     assert ports_of(first).isdisjoint(ports_of(second))
 
 
-def test_a_port_with_a_listener_is_not_chosen(monkeypatch: pytest.MonkeyPatch) -> None:
-    clash = random.Random(3).randrange(ports._FIRST_PORT, ports._LAST_PORT - 9 + 1)
-    with socket.socket() as taken:
-        taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        taken.bind(("127.0.0.1", clash + 4))
-        taken.listen()
-        chosen = choose_ports(THREE, rng=random.Random(3))
-        assert clash + 4 not in ports_of(chosen)
+def test_a_port_with_a_listener_is_not_chosen(listener: socket.socket) -> None:
+    taken = listener.getsockname()[1]
+    rng = Mock(randrange=Mock(side_effect=[taken - 4, 15_100]))
+    assert ports_of(choose_ports(THREE, rng=rng)) == set(range(15_100, 15_109))
 
 
 def test_a_taken_port_is_named_with_its_node_and_its_holder(listener: socket.socket) -> None:
     port = listener.getsockname()[1]
-    spec = NodeSpec(name="n2", client_port=1 << 14, peer_port=port, event_port=1 << 14)
+    spec = NodeSpec(name="n2", client_port=15_000, peer_port=port, event_port=15_002)
     with pytest.raises(PortTakenError) as caught:
         check_ports([spec])
     assert f"port {port}, the peer port of n2, is taken" in caught.value.message

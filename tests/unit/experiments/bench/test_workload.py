@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import math
+import time
 from collections.abc import Callable, Iterator
+from itertools import chain, repeat
 from pathlib import Path
 
 import msgspec
 import pytest
 
-from kvctl.experiments.bench.workload import Measurement, WorkloadClient, WorkloadOptions
+from kvctl.experiments.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl_node.errors import FailureKind, InvalidRequestError, ProtocolError
 from kvctl_node.protocol.client_messages import (
     ClientGet,
@@ -19,7 +22,8 @@ from kvctl_node.protocol.client_messages import (
 )
 from tests.unit.client.scripted_node import ScriptedCluster, ScriptedNode
 
-SMALL = WorkloadOptions(seconds=0.5, warm_up_s=0.02, keys=64, in_flight=16, run=0x2A)
+SMALL = WorkloadOptions(seconds=86_400, warm_up_s=0, keys=64, in_flight=16, run=0x2A)
+REQUESTS = 300
 
 
 @pytest.fixture
@@ -33,12 +37,13 @@ def cluster(tmp_path: Path) -> Iterator[ScriptedCluster]:
         scripted.stop()
 
 
-def measure(cluster: ScriptedCluster, **changes: object) -> Measurement:
-    """Preload and run with `SMALL` changed."""
+def preloaded(cluster: ScriptedCluster, **changes: object) -> WorkloadClient:
+    """A workload with `SMALL` changed. Its time is over after so many requests."""
     options = msgspec.structs.replace(SMALL, **changes)
-    workload = WorkloadClient(cluster.client(timeout_s=1.0), options, 1)
+    moments = chain(repeat(time.monotonic(), REQUESTS), repeat(math.inf))
+    workload = WorkloadClient(cluster.client(), options, 1, clock=moments.__next__)
     workload.preload()
-    return workload.run()
+    return workload
 
 
 Alter = Callable[[dict[bytes, bytes], bytes, bytes], bytes]
@@ -64,13 +69,12 @@ def answer_gets(cluster: ScriptedCluster, alter: Alter) -> None:
         rig(node)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("workload", ["put", "get", "mixed"])
 @pytest.mark.parametrize("put_kind", ["overwrite", "blind"])
 def test_a_correct_store_gives_operations_and_no_errors(
     cluster: ScriptedCluster, workload: str, put_kind: str
 ) -> None:
-    measured = measure(cluster, workload=workload, put_kind=put_kind)
+    measured = preloaded(cluster, workload=workload, put_kind=put_kind).run()
     assert measured.errors == 0, measured.samples
     assert measured.ops > 0
     assert sum(measured.histogram.values()) == measured.ops
@@ -101,14 +105,13 @@ def test_a_wrong_answer_is_an_error(
     cluster: ScriptedCluster, workload: str, alter: Alter, complaint: str
 ) -> None:
     answer_gets(cluster, alter)
-    measured = measure(cluster, workload=workload, keys=32)
+    measured = preloaded(cluster, workload=workload, keys=32).run()
     assert measured.errors > 0
     assert complaint in measured.samples[0]
 
 
 def test_refusals_are_counted_as_errors(cluster: ScriptedCluster) -> None:
-    workload = WorkloadClient(cluster.client(timeout_s=1.0), SMALL, 1)
-    workload.preload()
+    workload = preloaded(cluster)
     for node in cluster.nodes.values():
         node.refuse(FailureKind.INVALID, "no.")
     measured = workload.run()
@@ -121,11 +124,11 @@ def test_keys_that_cannot_be_preloaded_end_the_run(cluster: ScriptedCluster) -> 
     for node in cluster.nodes.values():
         node.refuse(FailureKind.UNAVAILABLE, "too few replicas.")
     with pytest.raises(ProtocolError, match="too few replicas"):
-        measure(cluster)
+        preloaded(cluster)
 
 
 def test_no_key_has_two_requests_in_flight(cluster: ScriptedCluster) -> None:
-    measure(cluster, workload="mixed", keys=32)
+    preloaded(cluster, workload="mixed", keys=32).run()
     for node in cluster.nodes.values():
         for frame in node.frames:
             keys = [one.key for one in frame if isinstance(one, ClientGet | ClientPut)]

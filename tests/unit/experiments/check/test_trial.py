@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -12,6 +15,7 @@ import pytest
 from kvctl.check import Guarantee, History, Result, check
 from kvctl.errors import WaitTimeoutError
 from kvctl.experiments.check.history.recorder import Recorder
+from kvctl.experiments.check.run import trial
 from kvctl.experiments.check.run.checked_run import Watch
 from kvctl.experiments.check.run.fault_schedule import FaultKind, PlannedFault, draw_schedule
 from kvctl.experiments.check.run.nemesis import Nemesis
@@ -21,16 +25,34 @@ from kvctl.experiments.check.run.workloads import WORKLOADS
 from kvctl.experiments.check.targets.target import Course
 from kvctl.experiments.check.verdict import Verdict
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
+from tests.unit.client.scripted_node import wait_until
 from tests.unit.experiments.check.memory_target import MemoryTarget
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
+OPERATIONS = 400
 
 
-def tried(target: MemoryTarget, workload: str, **options: object) -> tuple[History, Verdict]:
-    settings = {"seconds": 0.3, "clients": 3, "keys": 2, "rate_hz": 2000.0, **options}
-    plan = Plan(workload=workload, seed=7, **settings)  # type: ignore[arg-type]
+@pytest.fixture(autouse=True)
+def looks_often(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(trial, "LOOK_EVERY_S", 0.01)
+
+
+def load(
+    target: MemoryTarget,
+    recorder: Recorder,
+    on_look: Callable[[Moment], None] = lambda _: None,
+    **options: Any,
+) -> None:
+    """A trial that ends after so many operations, unless it is given its `seconds`."""
+    usual = {"workload": "register", "seconds": 600, "clients": 3, "keys": 2, "rate_hz": 2000.0}
+    lines_max = math.inf if "seconds" in options else 2 * OPERATIONS
+    plan = Plan(seed=7, **usual | options)
+    Trial(plan, target, recorder).run(on_look, lambda: len(recorder.lines) >= lines_max)
+
+
+def tried(target: MemoryTarget, workload: str, **options: Any) -> tuple[History, Verdict]:
     recorder = Recorder()
-    Trial(plan, target, recorder).run(lambda moment: None)
+    load(target, recorder, workload=workload, **options)
     history = History(recorder.lines)
     return history, check(history, WORKLOADS[workload].model, promised=target.promised)
 
@@ -59,7 +81,7 @@ def test_siblings_are_merged_without_losing_a_part(workload: str) -> None:
 
 
 def test_a_run_in_which_no_client_got_its_turn_is_unknown() -> None:
-    _, verdict = tried(MemoryTarget(), "register", rate_hz=1e-6)
+    _, verdict = tried(MemoryTarget(), "register", rate_hz=1e-6, seconds=0.05)
     assert (verdict.result, verdict.why) == (Result.UNKNOWN, "The history has no operation.")
 
 
@@ -73,9 +95,27 @@ def test_each_client_can_have_a_key_of_its_own() -> None:
 
 
 def test_unknown_writes_end_their_process_and_count_as_both() -> None:
-    history, verdict = tried(MemoryTarget(), "register", faults=(FaultKind.KILL,))
-    assert verdict.operations["info"] > 0
-    assert verdict.operations["fail"] > 0
+    recorder = Recorder()
+
+    def until_ended(kind: str, *deeds: str) -> None:
+        def has_come() -> bool:
+            return {*deeds} <= {one.f for one in list(recorder.lines) if one.type == kind}
+
+        wait_until(has_come, f"{deeds} end with {kind}")
+
+    class DownUntilFelt(MemoryTarget):
+        def course_of(self, fault: PlannedFault) -> Course:
+            until_ended("ok", "write", "read")
+            self.is_down = True
+            yield 0
+            until_ended("fail", "read")
+            until_ended("info", "write")
+            self.is_down = False
+            yield 1
+
+    load(DownUntilFelt(), recorder, seconds=0.1, faults=(FaultKind.KILL,))
+    history = History(recorder.lines)
+    verdict = check(history, "register", promised=["durability", "refusals", "linearizability"])
     assert verdict.result is Result.VALID, verdict.why
     assert [fault.hits for fault in history.faults] == [1]
 
@@ -83,7 +123,6 @@ def test_unknown_writes_end_their_process_and_count_as_both() -> None:
 def test_the_watch_counts_violations_while_the_run_goes_on() -> None:
     target = MemoryTarget(loses_every=5)
     recorder = Recorder()
-    plan = Plan(workload="register", seed=1, seconds=0.3, clients=2, rate_hz=2000)
     watch = Watch(recorder, "register", target.promised)
     seen: list[int] = []
     phases: list[str] = []
@@ -92,7 +131,7 @@ def test_the_watch_counts_violations_while_the_run_goes_on() -> None:
         phases.append(moment.phase)
         seen.append(watch.look())
 
-    Trial(plan, target, recorder).run(on_look)
+    load(target, recorder, on_look)
     assert phases[0] == "running"
     assert phases[-2:] == ["settling", "reading"]
     assert seen == sorted(seen)
@@ -101,9 +140,7 @@ def test_the_watch_counts_violations_while_the_run_goes_on() -> None:
 
 def test_a_load_that_ends_early_is_followed_by_the_last_reads_and_a_missing_fault_is_told() -> None:
     recorder = Recorder()
-    faults = (FaultKind.KILL,)
-    plan = Plan(workload="register", seed=1, seconds=60, clients=2, rate_hz=2000, faults=faults)
-    Trial(plan, MemoryTarget(), recorder).run(lambda _: None, lambda: len(recorder.lines) > 20)
+    load(MemoryTarget(), recorder, faults=(FaultKind.KILL,))
     assert any(line.final for line in recorder.lines)
     verdict = check(History(recorder.lines), "register", promised=["durability"])
     why = "A fault hit nothing: kill; the load was over before it could begin."
@@ -133,8 +170,7 @@ def test_a_store_that_somebody_else_ended_proves_nothing_about_its_replicas(
 
 def test_a_full_disk_ends_the_file_and_not_the_run() -> None:
     recorder = Recorder(Path("/dev/full"))
-    plan = Plan(workload="register", seed=1, seconds=0.3, clients=2, rate_hz=2000)
-    Trial(plan, MemoryTarget(), recorder).run(lambda _: None)
+    load(MemoryTarget(), recorder)
     recorder.close()
     assert recorder.failure is not None
     assert check(History(recorder.lines), "register", promised=["durability"]).result == "valid"
@@ -144,7 +180,7 @@ def test_what_goes_wrong_in_a_client_is_raised() -> None:
     target = MemoryTarget()
     target.versions = None  # type: ignore[assignment]
     with pytest.raises(AttributeError):
-        tried(target, "register", seconds=60)
+        tried(target, "register")
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfi
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Instant
+from kvctl_node.ports.interfaces import Clock
 from kvctl_node.ports.outbox import Event, Outbox
 from kvctl_node.protocol.client_messages import ClientReply, ClientRequest, QuorumSet
 from kvctl_node.protocol.codec import decode_each_reply, encode_requests
@@ -205,8 +206,10 @@ class Journal:
         self.kinds.extend(event.kind for event in events)
 
 
-def open_transport(config: ClusterConfig, keys: Path, name: str) -> ZmqTransport:
-    return ZmqTransport(config, name, keys, SystemClock())
+def open_transport(
+    config: ClusterConfig, keys: Path, name: str, clock: Clock | None = None
+) -> ZmqTransport:
+    return ZmqTransport(config, name, keys, clock or SystemClock())
 
 
 def parse_fault(document: dict[str, Any]) -> LinkFault:

@@ -17,7 +17,6 @@ from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
 from kvctl_node.protocol.status import NodeSnapshot, TransportSnapshot
 from kvctl_node.runtime import event_loop
 from kvctl_node.runtime.event_loop import WAIT_MAX_S, EventLoop
-from kvctl_node.runtime.machine import SystemClock
 from kvctl_node.runtime.stop_signal import StopSignal
 from tests.unit.node.runtime.runtime_fixtures import (
     EchoNode,
@@ -119,7 +118,7 @@ class Rig:
             self.storage,  # type: ignore[arg-type]
             self.transport,
             self.journal,
-            clock or SystemClock(),
+            clock or StandingClock(),
         )
 
 
@@ -300,7 +299,7 @@ def test_a_running_loop_keeps_the_process_in_order_when_it_looks_at_the_timers(
 
     monkeypatch.setattr(event_loop, "HugePages", Pages)
     monkeypatch.setattr(event_loop, "GarbageSchedule", Garbage)
-    rig = Rig(StandingClock())
+    rig = Rig()
     trace = rig.trace
     with StopSignal() as stop:
 

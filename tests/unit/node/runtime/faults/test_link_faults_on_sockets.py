@@ -11,8 +11,8 @@ from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientDescribe, QuorumSet
 from kvctl_node.protocol.peer_messages import Ping
 from kvctl_node.runtime.faults import link_delays
-from kvctl_node.runtime.machine import SystemClock
 from tests.unit.node.runtime.runtime_fixtures import (
+    StandingClock,
     client_of,
     make_config,
     make_keys,
@@ -28,8 +28,9 @@ class Pair:
     def __init__(self, directory: Path) -> None:
         self.config = make_config(("n1", "n2"))
         self.keys = make_keys(directory, ("n1", "n2"))
-        self.n1 = open_transport(self.config, self.keys, "n1")
-        self.n2 = open_transport(self.config, self.keys, "n2")
+        self.clock = StandingClock()
+        self.n1 = open_transport(self.config, self.keys, "n1", self.clock)
+        self.n2 = open_transport(self.config, self.keys, "n2", self.clock)
         self.heard: dict[str, list[int]] = {"n1": [], "n2": []}
         self.links: list[tuple[str, bool]] = []
         wait_until(lambda: len(self.links) == 2, self.turn)
@@ -37,7 +38,7 @@ class Pair:
     def turn(self) -> None:
         for transport in (self.n1, self.n2):
             arrivals = transport.receive(2)
-            transport.on_tick(SystemClock().now())
+            transport.on_tick(self.clock.now())
             self.links.extend(arrivals.links)
             for frame in arrivals.frames:
                 assert frame.messages, "an empty frame would pass for a sign of life"
@@ -94,20 +95,19 @@ def test_a_cut_that_only_the_receiver_knows_holds_as_well_and_counts_there(pair:
 def test_delayed_messages_arrive_in_order_and_not_early_and_what_is_too_much_is_lost(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    clock = SystemClock()
+    clock = pair.clock
     pair.n1.faults.put_in_force([parse_fault(fault(delay_ms=80))])
-    began_s = clock.now().monotonic_s
     pair.send("n1", 1, 2)
     pair.send("n1", 3)
     with monkeypatch.context() as full:
         full.setattr(link_delays.LinkDelays, "hold", lambda *_: False)
         pair.send("n1", 4)
     assert pair.n1.peer_traffic.dropped["delay_queue_full"] == 1
-    wait_s = pair.n1.next_wakeup_s(clock.now())
-    assert wait_s is not None
-    assert 0 < wait_s <= 0.08
+    clock.at_s = 0.079
+    pair.turn()
+    assert pair.n1.next_wakeup_s(clock.now()) == pytest.approx(0.001)
+    clock.at_s = 0.08
     wait_until(lambda: len(pair.heard["n2"]) == 3, pair.turn)
-    assert clock.now().monotonic_s - began_s >= 0.08
     assert pair.heard["n2"] == [1, 2, 3]
     assert pair.n1.next_wakeup_s(clock.now()) is None
 
@@ -117,7 +117,8 @@ def test_a_cut_made_meanwhile_stops_messages_that_are_under_way(pair: Pair) -> N
     pair.n1.faults.put_in_force([slow])
     pair.send("n1", 1)
     pair.n1.faults.put_in_force([*pair.n1.faults.reports(), cut])
-    wait_until(lambda: pair.n1.next_wakeup_s(SystemClock().now()) is None, pair.turn)
+    pair.clock.at_s = 0.02
+    pair.turn()
     assert [(one.id, one.hits) for one in pair.n1.faults.reports()] == [("f1", 1), ("f2", 1)]
     pair.n1.faults.put_in_force([])
     pair.send("n1", 2)
