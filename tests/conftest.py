@@ -8,16 +8,22 @@ The tests start hundreds of processes. Where Python is told to keep no bytecode,
 would compile the whole package anew, so they are not told that. Neither is pytest, which compiles
 the tests themselves.
 
+Laws are tried on the same examples in every run. `--hypothesis-profile search` tries more, and new
+ones each time; what it finds becomes an `@example`.
+
 `pytest -m quick` is for every change: it looks only into the folders below, leaves out what is
 marked as slow, and tries each law on fewer examples.
 """
 
 import gc
+import importlib
 import os
 import signal
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from hypothesis import settings
@@ -27,9 +33,10 @@ import kvctl
 signal.signal(signal.SIGINT, signal.default_int_handler)
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
-settings.register_profile("untimed", deadline=None)
-settings.register_profile("quick", deadline=None, max_examples=10, stateful_step_count=10)
-settings.load_profile("untimed")
+settings.register_profile("search", deadline=None, derandomize=False, max_examples=500)
+settings.register_profile("steady", deadline=None, derandomize=True, max_examples=50)
+settings.load_profile("steady")
+settings.register_profile("quick", settings(), max_examples=10, stateful_step_count=10)
 gc.disable()  # until all is collected
 
 QUICK = "quick"
@@ -42,6 +49,19 @@ def pytest_configure(config: pytest.Config) -> None:
     config.option.loadscopereorder = False
     if config.option.markexpr == QUICK:
         settings.load_profile(QUICK)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection(session: pytest.Session) -> None:
+    """Each worker of a full run begins with other files, so that a new clone is compiled once."""
+    config = session.config
+    worker = getattr(config, "workerinput", None)
+    if worker is None or config.option.file_or_dir or config.option.markexpr:
+        return
+    first, step = int(worker["workerid"].removeprefix("gw")), worker["workercount"]
+    for path in sorted(TESTS.rglob("test_*.py"))[first::step]:
+        with suppress(Exception, pytest.skip.Exception):  # told when the file is collected
+            importlib.import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -60,8 +80,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_collection_finish() -> None:
-    """What was imported and collected stays to the end: no garbage is looked for in it."""
+    """What was imported and collected stays to the end: no garbage is looked for in it.
+
+    And in the rest less often than Python would, which took a seventh of the time.
+    """
     gc.freeze()
+    gc.set_threshold(20_000, 10, 10)
     gc.enable()
 
 
@@ -74,15 +98,18 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     return cores if config.option.markexpr == QUICK else 2 * cores
 
 
-@pytest.fixture(scope="session")
-def running_nodes() -> Iterator[kvctl.Cluster]:
-    """Three real nodes, for all tests of this process that leave them up."""
-    with kvctl.Cluster(nodes=3) as cluster:
-        yield cluster
+@pytest.fixture(scope="session", autouse=True)
+def frozen_to_the_end() -> Iterator[None]:
+    """A node that ends in this process would have all that was imported searched again."""
+    with mock.patch("gc.unfreeze"):
+        yield
 
 
 @pytest.fixture(scope="module")
-def three_nodes(running_nodes: kvctl.Cluster) -> kvctl.Cluster:
-    """The same nodes: up and empty, whatever another module did to them."""
-    running_nodes.reset()
-    return running_nodes
+def three_nodes() -> Iterator[kvctl.Cluster]:
+    """Real nodes for the tests of one file, which leave them up.
+
+    Files share none: which ones ran before in the same process differs from run to run.
+    """
+    with kvctl.Cluster(nodes=3) as cluster:
+        yield cluster
