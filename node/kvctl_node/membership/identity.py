@@ -158,12 +158,7 @@ def open_identity(
     if reason:
         storage.set_metadata(REBUILDING, reason.encode())
         storage.set_metadata(REBUILDING_PARTITIONS, b"")
-    # What a machine takes down with it are the last commits that were not synced; votes are.
-    if reason not in ("", LOST_COMMITS):
-        identity.forget_votes(storage, fresh_uuid)
-        storage.set_metadata(UNSCREENED, b"1")
-    else:
-        _keep_uuid(storage, identity, founding_uuid)
+    _choose_uuid(storage, identity, reason, fresh_uuid, founding_uuid)
     if reason or is_inherited:
         identity.disown_actors(storage, above=known_actor_epoch)
     elif is_new:
@@ -192,8 +187,15 @@ def _stored_identity(
     )
 
 
-def _keep_uuid(storage: StorageEngine, identity: NodeIdentity, founding_uuid: str) -> None:
-    """The disk votes as before; a founder's first disk, as the founding map names it."""
+def _choose_uuid(
+    storage: StorageEngine, identity: NodeIdentity, reason: str, fresh_uuid: str, founding_uuid: str
+) -> None:
+    """Under which uuid the disk votes. `reason`: why it lacks something, "" if it does not."""
+    # What a machine takes down with it are the last commits that were not synced; votes are.
+    if reason not in ("", LOST_COMMITS):
+        identity.forget_votes(storage, fresh_uuid)
+        storage.set_metadata(UNSCREENED, b"1")
+        return
     knows_no_map = storage.metadata(CLUSTER_MAP) is None and storage.metadata(MAP_IN_DOUBT) != b"1"
     if founding_uuid and knows_no_map:
         identity.storage_uuid = founding_uuid
