@@ -98,7 +98,7 @@ class MadeAt(NamedTuple):
 
     def is_copied_to(self, other: MadeAt) -> bool:
         """Whether a directory that was made here and is now there was copied; see
-        `copied_cluster`."""
+        `adopt_copy`."""
         if self.inode != other.inode:
             return True
         return self.changed_ns != other.changed_ns and self.path != other.path
@@ -166,7 +166,7 @@ class ClusterDirectory:
         return MadeAt(status.st_ino, status.st_ctime_ns, self.path)
 
     def is_copy(self, config: ClusterConfig) -> bool:
-        """Whether the directory is not the one kvctl made (`copied_cluster`). Raises `HomeError`,
+        """Whether the directory is not the one kvctl made (`adopt_copy`). Raises `HomeError`,
         `ConfigError`."""
         return bool(config.made_at) and MadeAt.parse(config.made_at).is_copied_to(self.place())
 

@@ -12,6 +12,6 @@ The way of one `SET`:
 `listing_commands` lists keys, and `connection_commands` answers questions about the connection and
 the server. All commands use the `store`.
 
-`server` is the process, too, and `settings` are its settings; `kvctl.cluster.lifecycle.gateways`
+`server` is the process, too, and `settings` are its settings; `kvctl.cluster.lifecycle.beside`
 starts and ends it. This package is loaded only if a cluster has a gateway.
 """

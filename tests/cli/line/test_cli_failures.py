@@ -139,3 +139,11 @@ def test_an_unreadable_configuration_file_is_a_usage_error(kvctl: Command) -> No
 )
 def test_json_is_recognised_on_a_command_line_that_cannot_be_read(line: str, json: bool) -> None:
     assert wants_json(line.split()) is json
+
+
+def test_a_backup_that_is_there_is_a_usage_error_also_without_a_cluster(
+    kvctl: Command, tmp_path: Path
+) -> None:
+    (tmp_path / "backup.json").touch()
+    outcome = kvctl("backup", str(tmp_path))
+    assert outcome.code == 2 and "there is a backup" in outcome.stderr

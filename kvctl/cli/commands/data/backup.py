@@ -16,6 +16,7 @@ from kvctl.cluster.replicas.records.backups import (
     Restorer,
     r_for_all_writes,
     read_summary,
+    refuse_backup_in,
     write_backup,
 )
 from kvctl.errors import ExitCode
@@ -42,6 +43,7 @@ def backup(
       kvctl backup /mnt/kv-$(date +%F) --timeout 1m
     """
     refuse_file(directory, "name a directory; it is made if it is not there.")
+    refuse_backup_in(directory)
     cluster, config = run.open_cluster()
     with run.connect(at, r=r) as client, Progress("backup", wanted=not run.out.quiet) as progress:
         if r is None and at.level is None:

@@ -65,6 +65,14 @@ def r_for_all_writes(quorum: QuorumConfig) -> int:
     return max(quorum.r, quorum.n - quorum.w + 1)
 
 
+def refuse_backup_in(directory: Path) -> None:
+    """Raises `InvalidRequestError` if there is one."""
+    if (directory / SUMMARY).exists():
+        raise InvalidRequestError(
+            f"there is a backup in {directory}.", hint="choose another directory, or delete it."
+        )
+
+
 def write_backup(
     client: Client,
     cluster: str,
@@ -75,10 +83,7 @@ def write_backup(
 ) -> BackupDocument:
     """Raises `InvalidRequestError` if there is one already, `OSError`, and what a scan raises."""
     began_s = time.monotonic()
-    if (directory / SUMMARY).exists():
-        raise InvalidRequestError(
-            f"there is a backup in {directory}.", hint="choose another directory, or delete it."
-        )
+    refuse_backup_in(directory)
     directory.mkdir(parents=True, exist_ok=True)
     keys, siblings = _write_records(directory / RECORDS, client, r, on_key)
     summary = Summary(
