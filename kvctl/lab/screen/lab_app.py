@@ -120,7 +120,7 @@ class LabApp(KvctlApp):
             self._lab_lookups.begin_again()
             for page in self.query(LogsPage):
                 page.forget()
-            self._show_now(f"taken back: {line}", DIM)
+            self.call_later(self._show_taken_back, line, len(self.lab.taken))
         else:
             try:
                 taken = self.lab.forth()
@@ -131,6 +131,11 @@ class LabApp(KvctlApp):
                 self.notify_line("no step was taken back.", DIM)
             else:
                 self._show_now(taken.said, OK)
+
+    def _show_taken_back(self, line: str, steps_left: int) -> None:
+        """Of keys that came in a row only the last is shown, as each may repeat the whole run."""
+        if steps_left == len(self.lab.taken):
+            self._show_now(f"taken back: {line}", DIM)
 
     def action_undo(self) -> None:
         self.action_seek(-1)

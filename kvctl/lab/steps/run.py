@@ -22,9 +22,9 @@ from kvctl_node.errors import StoreError
 
 HERE = "here"
 """The line of a file at which it opens on the dashboard."""
-BEHIND = (1, 3, 9, 27, 81, 243)
-"""So many steps are the followers behind. Each step taken back uses one up, and repeats what lies
-between: as many as there are can be taken back quickly in a row."""
+FOLLOWERS = 12
+"""So many more clusters follow the run, each a step behind the one before. A step back uses one up.
+A cluster cannot be copied, so when none is left the whole run is repeated."""
 
 
 class Taken(NamedTuple):
@@ -44,7 +44,7 @@ class Run:
     def __init__(self, settings: Settings | None = None, steps: Iterable[str] = ()) -> None:
         """Raises `StoreError` if one of the steps cannot be taken."""
         self.settings = settings or read_settings()
-        self.cluster = self._begin()
+        self._cluster: SteppedCluster | None = self._begin()
         self.taken: list[Taken] = []
         self.undone: list[str] = []
         """Steps that were taken back, or that a file has for later, the next one last."""
@@ -55,6 +55,13 @@ class Run:
 
     def _begin(self) -> SteppedCluster:
         return SteppedCluster(self.settings.config, self.settings.seed)
+
+    @property
+    def cluster(self) -> SteppedCluster:
+        """As it is after the steps. After steps back it is made when somebody looks, once."""
+        if self._cluster is None:
+            self._cluster = self._repeated()
+        return self._cluster
 
     @property
     def lines(self) -> list[str]:
@@ -81,7 +88,7 @@ class Run:
             _apply(self.cluster, line)
         except StoreError:
             if (len(self.cluster.journal), self.cluster.time_s) != (told, time_s):
-                self._return_to(len(self.taken))  # it failed half-way
+                self._cluster = None  # it failed half-way
             raise
         entries = tuple(self.cluster.journal[told:])
         self.taken.append(Taken(line.strip(), sentence(entries), entries))
@@ -113,26 +120,26 @@ class Run:
         """Take steps back."""
         kept = max(0, len(self.taken) - count)
         self.undone += reversed(self.lines[kept:])
-        self._return_to(kept)
+        del self.taken[kept:]
+        self._cluster = None
+        self._followers = [one for one in self._followers if one.steps <= kept]
 
-    def _return_to(self, count: int) -> None:
-        """Have the cluster as it was after so many steps."""
-        self._followers = [one for one in self._followers if one.steps <= count]
+    def _repeated(self) -> SteppedCluster:
+        """Another cluster that has taken all steps."""
         nearest = self._followers.pop(0) if self._followers else self._begin()
-        for line in self.lines[nearest.steps : count]:
+        for line in self.lines[nearest.steps :]:
             _apply(nearest, line)
-        self.cluster = nearest
-        del self.taken[count:]
+        return nearest
 
     def prepare(self, steps: int) -> None:
         """Make the way back shorter, by repeating so many steps ahead of time."""
         lines = self.lines
-        for place, behind in enumerate(BEHIND):
+        for place in range(min(FOLLOWERS, len(lines))):
             if place == len(self._followers):
                 self._followers.append(self._begin())
                 return
             follower = self._followers[place]
-            missing = lines[follower.steps : max(0, len(lines) - behind)]
+            missing = lines[follower.steps : len(lines) - place - 1]
             if missing:
                 for line in missing[:steps]:
                     _apply(follower, line)

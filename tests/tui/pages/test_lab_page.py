@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
+import pytest
+from textual.events import Key
+
 from kvctl.lab.screen.lab_app import LabApp
 from kvctl.lab.screen.lab_view import LabFeed
 from kvctl.lab.steps.run import Run
@@ -58,6 +61,26 @@ def test_keys_are_steps_on_every_page_and_can_be_taken_back() -> None:
         await lab.press("3")
         await lab.look_up()
         assert "bread" in lab.text and "conflicts 1" in lab.header
+
+    in_lab(scenario)
+
+
+def test_a_key_that_is_held_repeats_the_run_once_for_all_steps_back(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(Run, "prepare", lambda *_: None)
+
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        for number in range(30):
+            run.take(f"put cart v{number}")
+        begun: list[Run] = []
+        begin = Run._begin
+        monkeypatch.setattr(Run, "_begin", lambda one: begun.append(one) or begin(one))
+        for _ in range(20):
+            lab.app.post_message(Key("left", None))
+        await lab.settle()
+        assert (len(run.taken), len(begun)) == (10, 1)
+        assert "n3 stores cart = v9" in lab.text
 
     in_lab(scenario)
 

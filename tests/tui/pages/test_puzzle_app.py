@@ -31,6 +31,7 @@ def test_a_puzzle_is_solved_on_the_dashboard(tmp_path: Path) -> None:
                 app.run_command(step)
             assert "Solved: " in app.story.lines[-2].plain
             app.action_undo()
+            await lab.settle()
             assert "Not yet: " in app.story.lines[-1].plain
 
     asyncio.run(play())

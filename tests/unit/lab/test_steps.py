@@ -11,7 +11,7 @@ import pytest
 
 from kvctl.lab.examples import EXAMPLES, example_text
 from kvctl.lab.steps.diagram import draw
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.run import FOLLOWERS, Run
 from kvctl.lab.steps.script import ScriptError, read_script
 from kvctl.lab.steps.settings import read_settings
 from kvctl.lab.steps.state import document_of
@@ -146,18 +146,16 @@ def test_what_clients_and_disks_do_is_a_step(steps: tuple[str, ...], last: str) 
     assert last in said(*steps)[-1]
 
 
-def test_several_steps_taken_back_in_a_row_repeat_only_a_part_of_the_run(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    run = Run(None, ["where cart"] * 500)
-    for _ in range(20):  # as the dashboard does while nothing happens
+def test_steps_back_that_were_prepared_repeat_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    run = Run(None, ["where cart"] * 50)
+    for _ in range(2 * FOLLOWERS):  # as the dashboard does while nothing happens
         run.prepare(len(run.taken))
     repeated: list[str] = []
     monkeypatch.setattr("kvctl.lab.steps.run._apply", lambda _, line: repeated.append(line))
-    for _ in range(6):
-        repeated.clear()
+    for _ in range(FOLLOWERS):
         run.back()
-        assert len(repeated) < len(run.taken) / 2
+        assert run.cluster.steps == len(run.taken)
+    assert repeated == []
 
 
 @pytest.mark.parametrize("here", [0, 1, 2])
