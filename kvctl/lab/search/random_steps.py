@@ -30,6 +30,10 @@ class RandomSteps:
         self._values = 0
         self._deeds = [RandomSteps.put, *rng.sample(DEEDS, rng.randint(1, DEEDS_MAX))]
 
+    def first(self) -> list[str]:
+        """Half of the runs begin with a write that counts: only that can be lost, or missed."""
+        return [self.put(), "settle"] if self._rng.choice((True, False)) else []
+
     def next(self) -> list[str]:
         """A few steps as lines. They may turn out to be impossible."""
         return self._rng.choice(self._deeds)(self).splitlines()
@@ -98,9 +102,11 @@ class RandomSteps:
         down = [host.name for host in hosts if host.node is None]
         return f"restart {self._rng.choice(down)}" if down else ""
 
-    def lose_disk(self) -> str:
-        name = self._machine()
-        return f"crash {name}\nwipe {name}\nrestart {name}"
+    def lose_disks(self) -> str:
+        """One, or several before anybody can make up for it."""
+        count = self._rng.randint(1, len(self._run.cluster.hosts))
+        names = dict.fromkeys(self._rng.sample(self._nodes, count))
+        return "\n".join(f"crash {name}\nwipe {name}\nrestart {name}" for name in names)
 
     def _machine(self) -> str:
         return self._rng.choice(self._nodes)
@@ -120,6 +126,6 @@ DEEDS: Final[tuple[Callable[[RandomSteps], str], ...]] = (
     RandomSteps.crash,
     RandomSteps.crash_storing,
     RandomSteps.restart,
-    RandomSteps.lose_disk,
+    RandomSteps.lose_disks,
 )
 """What may happen beside puts."""

@@ -68,6 +68,7 @@ def find(
 def _lines(run: Run, claim: Claim, rng: random.Random) -> Iterator[str]:
     """Steps for one run, drawn while it goes on."""
     drawn = RandomSteps(run, claim.keys or [KEY], claim.nodes, rng)
+    yield from drawn.first()
     for _ in range(rng.randint(1, STEPS_MAX)):
         yield from drawn.next()
     if claim.nodes:

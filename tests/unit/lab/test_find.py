@@ -23,6 +23,7 @@ def holds(claim: Claim, run: Run) -> bool:
     ("claim", "settings"),
     [
         ("siblings(cart) > 1", ""),
+        ("lost(cart)", ""),
         ("old(cart)", "r=1 w=1"),
         ("down(n2) by n1", ""),
     ],
