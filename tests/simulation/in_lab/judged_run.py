@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvctl.lab.steps.run import Run, Taken
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.lab.steps.usage import StepError
 from kvctl_node.errors import StoreError
 from tests.simulation.world.judged_hosts import JudgedHosts
 from tests.simulation.world.violation import Violation, as_violation
@@ -37,6 +38,8 @@ class JudgedRun(Run):
         return JudgedCluster(self.settings.config, self.settings.seed)
 
     def take(self, line: str) -> Taken:
+        if self.violation is not None:
+            raise StepError("the run has ended.")
         try:
             return super().take(line)
         except StoreError:

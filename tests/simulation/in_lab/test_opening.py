@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvctl.lab.steps.script import read_script
+from kvctl_node.errors import StoreError
 from tests.simulation import broken_variants as variants
 from tests.simulation.in_lab.judged_run import JudgedRun
 from tests.simulation.in_lab.opening import open_failure, replay, settings_of
@@ -49,6 +50,15 @@ def test_a_planted_bug_is_shown_by_a_few_steps(case: Case, monkeypatch: pytest.M
     assert violation is not None
     assert len(read_script(text).lines) <= STEPS_MAX + 1, text
     assert play(text).violation is None, "the unbroken store keeps its promise"
+
+
+def test_a_run_ends_with_the_first_promise_that_it_breaks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Else a shorter run could break another one on its way, and open after that."""
+    variants.merge_keeps_one_sibling(monkeypatch)
+    run = JudgedRun(None, ["put k a --via n1 --blind", "put k b --via n2 --blind", "settle"])
+    assert run.violation is not None
+    with pytest.raises(StoreError, match="has ended"):
+        run.take("time 1s")
 
 
 def test_a_run_in_which_all_is_well_breaks_nothing_in_the_lab_either() -> None:
