@@ -5,8 +5,7 @@ from __future__ import annotations
 from kvctl.lab.claims.claim import Finding
 from kvctl.lab.puzzles.puzzle import Puzzle
 from kvctl.lab.steps.run import HERE, Run, Taken
-from kvctl.lab.steps.script import CLUSTER
-from kvctl.lab.steps.settings import read_settings
+from kvctl.lab.steps.settings import CLUSTER, read_settings
 from kvctl.lab.steps.usage import StepError
 
 

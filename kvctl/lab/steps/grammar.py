@@ -25,7 +25,7 @@ from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.lab.claims.claim import read_claim
 from kvctl.lab.steps.air import Flight
 from kvctl.lab.steps.message_words import GROUPS, listed
-from kvctl.lab.steps.settings import read_pairs
+from kvctl.lab.steps.settings import CLUSTER, read_pairs
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.lab.steps.usage import StepError, Words, read_words
 from kvctl.lab.virtual_hosts import DeathStep
@@ -58,7 +58,9 @@ def read_step(line: str) -> tuple[StepKind, Words]:
     kind = STEPS.get(ALIASES.get(verb, verb))
     if kind is None:
         hint = did_you_mean(verb, STEPS) or f"there are {', '.join(STEPS)}."
-        if "=" in verb:
+        if verb == CLUSTER:
+            hint = "only the first line names the cluster."
+        elif "=" in verb:
             hint = f"the first line has all settings: cluster {verb}."
         raise StepError(f"{verb!r} is no step.", hint)
     return kind, read_words(kind.usage, rest)

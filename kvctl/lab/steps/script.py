@@ -19,10 +19,9 @@ from typing import NamedTuple
 from kvctl.errors import RefutedError
 from kvctl.lab.steps.grammar import read_step
 from kvctl.lab.steps.run import HERE, Run, Taken
-from kvctl.lab.steps.settings import Settings, read_settings
+from kvctl.lab.steps.settings import CLUSTER, Settings, read_settings
 from kvctl_node.errors import InvalidRequestError, StoreError
 
-CLUSTER = "cluster"
 POSSIBLE_TOLD_MAX = 8
 
 
@@ -115,7 +114,8 @@ def _wrong(
     if possible:
         told = "; ".join(possible[:POSSIBLE_TOLD_MAX])
         more = "; ..." if len(possible) > POSSIBLE_TOLD_MAX else ""
-        hint = f"{hint} possible here: {told}{more}".strip()
+        before = f"{hint}." if hint.startswith("usage:") else hint
+        hint = f"{before} possible here: {told}{more}".strip()
     where = f"line {line.number} of {source}, {line.text!r}"
     if isinstance(error, RefutedError):
         return RefutedError(f"{where}: {message}", error.hint)

@@ -19,6 +19,8 @@ from kvctl_node.config.config_file import parse_config
 from kvctl_node.config.data_centers import majority, usual_replicas
 from kvctl_node.errors import ConfigError
 
+CLUSTER = "cluster"
+"""The first word of the line that has the settings."""
 NODES = 3
 QUORUM = ("n", "r", "w", "mode")
 USUAL = {
@@ -41,7 +43,7 @@ class Settings(NamedTuple):
     @property
     def line(self) -> str:
         """The line that says so."""
-        return " ".join(("cluster", *map(quoted, self.words)))
+        return " ".join((CLUSTER, *map(quoted, self.words)))
 
 
 def read_settings(words: Iterable[str] = ()) -> Settings:

@@ -184,6 +184,8 @@ def test_a_later_step_that_is_not_possible_stays_the_next_one() -> None:
         ("put cart", "line 1 of f, 'put cart': that is too little for this step.", "usage: put"),
         ("\ncluster nodes=3\n\nfly n1", "line 4 of f, 'fly n1': 'fly' is no step.", "deliver"),
         ("put a 1\ndeliver n1>n9", "no message is 'n1>n9'", "possible here: deliver n1>"),
+        ("crash", "that is too little for this step.", "[--before-store]. possible here: crash"),
+        ("time 1s\ncluster nodes=5", "line 2 of f", "only the first line names the cluster."),
         ("wipe n1", "n1 is running.", "crash n1 ends it."),
         ("cluster nodes=x", "nodes must be a number", ""),
         ("cluster r=9", "R must be between 1 and N=3", ""),
