@@ -18,12 +18,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
+from textwrap import wrap
 
-from kvctl.dashboard.view.drawing.sequence_diagram import mermaid_text
+from kvctl.dashboard.view.drawing.sequence_diagram import DETAILS_CHARS, mermaid_text
 from kvctl.lab.steps.journal import Entry, EntryKind
 from kvctl.lab.steps.message_words import listed
 from kvctl.lab.steps.run import Run
 
+LINES_MAX = 4
+"""Of one sentence; a value may be much longer."""
 _NOT_DRAWN = ("expect", "hold", "where")
 """Steps that change nothing."""
 _WITH_CLIENT = (EntryKind.ASKED, EntryKind.ANSWERED)
@@ -52,7 +55,7 @@ def draw(run: Run) -> str:
     for flight in run.cluster.air.flights:
         ends = f"{places[flight.sender]}--){places[flight.receiver]}"
         told = f"under way: {flight.told.kind.word} {flight.told.line}".rstrip()
-        lines.append(f"{ends}: {mermaid_text(told)}")
+        lines.append(f"{ends}: {_wrapped(told)}")
     return "".join(["sequenceDiagram\n", *(f"    {line}\n" for line in lines)])
 
 
@@ -77,7 +80,7 @@ def _notes(entries: Iterable[Entry], places: dict[str, str]) -> Iterator[str]:
         is_one = len(names) == 1 and names[0]
         over = places[names[0]] if is_one else ",".join(dict.fromkeys((nodes[0], nodes[-1])))
         who = () if len(names) == 1 else (f"each of {listed(names)}:",)
-        yield f"Note over {over}: {'<br/>'.join(map(mermaid_text, (*who, *texts_alike)))}"
+        yield f"Note over {over}: {'<br/>'.join(map(_wrapped, (*who, *texts_alike)))}"
 
 
 def _arrow(entry: Entry, places: dict[str, str]) -> str:
@@ -91,4 +94,10 @@ def _arrow(entry: Entry, places: dict[str, str]) -> str:
     # What is of a key reads as a sentence; `hashes: 8 partitions` does not.
     between = " " if entry.key or entry.kind in _WITH_CLIENT or not entry.text else ": "
     told = f"{entry.message}{between}{entry.text}".strip()
-    return f"{ends}: {mermaid_text(told)}"
+    return f"{ends}: {_wrapped(told)}"
+
+
+def _wrapped(text: str) -> str:
+    """A sentence in lines that fit a diagram."""
+    lines = wrap(text, DETAILS_CHARS, max_lines=LINES_MAX, placeholder=" ...")
+    return "<br/>".join(map(mermaid_text, lines))

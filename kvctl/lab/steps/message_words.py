@@ -54,7 +54,8 @@ class Told(NamedTuple):
     @property
     def line(self) -> str:
         """Both in one line."""
-        return " = ".join(part for part in (self.key, self.text) if part)
+        between = ": " if self.kind.word in _WITHOUT_VALUE else " = "
+        return between.join(part for part in (self.key, self.text) if part)
 
 
 KINDS: Final[dict[type, Kind]] = {
@@ -104,6 +105,8 @@ KINDS: Final[dict[type, Kind]] = {
 """Every message that nodes send each other."""
 WORDS: Final = tuple(dict.fromkeys(kind.word for kind in KINDS.values()))
 
+_WITHOUT_VALUE = ("forward", "outcome", "stored", "refused", "repaired")
+"""What these carry is not what their key holds."""
 NOTHING = "nothing"
 _STATES = {
     peers.ReplicaState.ABSENT: NOTHING,
@@ -277,9 +280,15 @@ def _state_text(message: Any) -> str:
     return _STATES.get(message.state) or copy_text(message.content)
 
 
+def _report_text(message: peers.ReplicaPutReport) -> str:
+    if message.state == peers.ReplicaState.NOT_AUTHORITATIVE:
+        return "cannot say what was there before"
+    return f"had {_state_text(message)}"
+
+
 _ANSWERS: Final[dict[type, Callable[[Any], str]]] = {
     peers.ReplicaGetReply: _state_text,
-    peers.ReplicaPutReport: lambda one: f"had {_state_text(one)}",
+    peers.ReplicaPutReport: _report_text,
     peers.ReplicaRefused: lambda one: printable(one.reason),
     peers.ForwardReply: lambda one: reply_text(one.reply),
     repairs.MerkleReply: lambda one: str(len(one.differing) or "none"),

@@ -269,5 +269,12 @@ class DiskWatch:
             self._cluster.note(self._name, f"{verb} {len(changed)} keys")
             return
         for key, content in changed:
-            value = f" = {copy_text(content)}" if content else ""
+            value = f" = {self._copy_text(content)}" if content else ""
             self._cluster.note(self._name, f"{verb} {text_of(key)}{value}")
+
+    def _copy_text(self, content: bytes) -> str:
+        """Its versions, and the length of its version vector once that is more than the owners'."""
+        entries = len(decode_object(content).context.vector)
+        if entries <= self._cluster.config.quorum.n:
+            return copy_text(content)
+        return f"{copy_text(content)}, with {entries} entries in its version vector"

@@ -16,7 +16,7 @@ SHOWN = {
     "quorum": "n3 has 2 of 2 answers needed, and answers the client: apples, from n3 and n1.",
     "siblings": "n3 stores cart = milk | bread",
     "suspicion": "n2 has newer heartbeats of n1, and considers n3 down.",
-    "truncation": "shortened the version vector of cart",
+    "truncation": "v8, with 6 entries in its version vector, shortened the version vector of cart",
 }
 """What some step of each has to say."""
 
@@ -39,3 +39,5 @@ def test_a_diagram_has_the_messages_of_its_run(name: str) -> None:
     assert first == "sequenceDiagram"
     assert any(arrow in line for line in lines for arrow in ("->>", "-x"))
     assert all(len(line) < 700 for line in lines)
+    assert not [line for line in lines if "..." in line], "no sentence is cut off"
+    assert not [line for line in lines if "= had" in line], "an answer is no value"
