@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ast
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
 
@@ -43,17 +43,14 @@ WORLD = {
 """Modules through which time, chance, threads, the disk and the network come in."""
 
 PURE_FOR_KVCTL = (
+    "kvctl_node.VERSION",
     "kvctl_node.causality",
     "kvctl_node.config",
-    "kvctl_node.config.data_centers",
-    "kvctl_node.config.documents",
     "kvctl_node.errors",
-    "kvctl_node.config.node_directory",
-    "kvctl_node.ports.outbox",
+    "kvctl_node.is_later",
+    "kvctl_node.ownership",
     "kvctl_node.ports",
     "kvctl_node.protocol",
-    "kvctl_node.ownership",
-    "kvctl_node",
 )
 """What kvctl may use of the node; beside it only what `OUTSIDE_FOR_KVCTL` names."""
 OUTSIDE_FOR_KVCTL = (
@@ -107,16 +104,15 @@ def is_type_checking(test: ast.expr) -> bool:
     )
 
 
-def running_nodes(node: ast.AST) -> Iterator[ast.AST]:
-    """All nodes below that can run."""
-    for child in ast.iter_child_nodes(node):
-        if isinstance(child, ast.If) and is_type_checking(child.test):
-            for branch in child.orelse:
-                yield branch
-                yield from running_nodes(branch)
-        else:
+def statements(node: ast.AST, *, for_types: bool = False) -> Iterator[ast.AST]:
+    """All statements below that can run; `for_types`: and those that only a type checker sees."""
+    children = ast.iter_child_nodes(node)
+    if isinstance(node, ast.If) and is_type_checking(node.test) and not for_types:
+        children = iter(node.orelse)
+    for child in children:
+        if not isinstance(child, ast.expr):
             yield child
-            yield from running_nodes(child)
+            yield from statements(child, for_types=for_types)
 
 
 @cache
@@ -125,7 +121,7 @@ def imports_of(path: Path) -> frozenset[str]:
     tree = tree_of(path)
     package = module_parts(path)
     found: set[str] = set()
-    for node in running_nodes(tree):
+    for node in statements(tree):
         if isinstance(node, ast.Import):
             found.update(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -146,7 +142,7 @@ def type_imports(package: str) -> dict[str, set[str]]:
     imported: dict[str, set[str]] = {}
     for name, path in known.items():
         imported[name] = set()
-        for node in ast.walk(tree_of(path)):
+        for node in statements(tree_of(path), for_types=True):
             if isinstance(node, ast.ImportFrom) and node.module:
                 for alias in node.names:
                     whole = f"{node.module}.{alias.name}"
@@ -205,26 +201,27 @@ def core_sources() -> list[Path]:
     ]
 
 
+def imports_into(paths: Sequence[Path], *packages: str, but: Sequence[str] = ()) -> list[str]:
+    """Which of these files import something of these packages, and what; `but` is allowed."""
+    assert paths
+    return [
+        f"{path.relative_to(ROOT)} imports {module}"
+        for path in paths
+        for module in imports_of(path)
+        if any(is_within(module, one) for one in packages)
+        and not any(is_within(module, one) for one in but)
+    ]
+
+
 def test_the_core_takes_no_time_chance_or_io_from_the_air() -> None:
-    broken = []
+    """It is handed a random.Random; naming its type is no draw."""
+    assert imports_into(core_sources(), *WORLD, but=["random"]) == []
     for path in core_sources():
-        for module in imports_of(path):
-            root = module.partition(".")[0]
-            if root == "random" and is_used_for_types_only(path, "random"):
-                continue  # the core is handed a random.Random; naming its type is no draw
-            if root in WORLD:
-                broken.append(f"{path.relative_to(ROOT)} imports {module}")
-    assert broken == []
+        assert not imports_into([path], "random") or is_used_for_types_only(path, "random"), path
 
 
 def test_the_core_imports_neither_runtime_nor_storage() -> None:
-    broken = [
-        f"{path.relative_to(ROOT)} imports {module}"
-        for path in core_sources()
-        for module in imports_of(path)
-        if is_within(module, "kvctl_node.runtime") or is_within(module, "kvctl_node.storage")
-    ]
-    assert broken == []
+    assert imports_into(core_sources(), "kvctl_node.runtime", "kvctl_node.storage") == []
 
 
 def test_imports_in_the_node_run_downward_from_room_to_room() -> None:
@@ -258,14 +255,8 @@ def test_no_rooms_of_kvctl_import_each_other_in_a_circle() -> None:
 
 
 def test_storage_and_runtime_do_not_know_each_other() -> None:
-    broken = [
-        f"{path.relative_to(ROOT)} imports {module}"
-        for one, other in (("runtime", "storage"), ("storage", "runtime"))
-        for path in sources(f"kvctl_node/{one}")
-        for module in imports_of(path)
-        if is_within(module, f"kvctl_node.{other}")
-    ]
-    assert broken == []
+    assert imports_into(sources("kvctl_node/runtime"), "kvctl_node.storage") == []
+    assert imports_into(sources("kvctl_node/storage"), "kvctl_node.runtime") == []
 
 
 @pytest.mark.parametrize(
@@ -282,56 +273,32 @@ def test_storage_and_runtime_do_not_know_each_other() -> None:
 def test_in_the_node_each_door_to_the_world_is_in_one_place(
     module: str, places: tuple[str, ...]
 ) -> None:
-    broken = [
-        str(path.relative_to(ROOT))
-        for path in sources("kvctl_node")
-        if any(is_within(one, module) for one in imports_of(path))
-        and not str(path.relative_to(ROOT)).startswith(places)
-    ]
-    assert broken == []
+    importers = imports_into(sources("kvctl_node"), module)
+    assert [one for one in importers if not one.startswith(places)] == []
 
 
 def test_the_node_never_imports_kvctl() -> None:
-    broken = [
-        f"{path.relative_to(ROOT)} imports {module}"
-        for path in sources("kvctl_node")
-        for module in imports_of(path)
-        if is_within(module, "kvctl")
-    ]
-    assert broken == []
+    assert imports_into(sources("kvctl_node"), "kvctl") == []
 
 
 def test_kvctl_uses_of_the_node_only_what_is_pure() -> None:
     """The lab runs nodes in its own process, and nobody else does."""
-    broken = [
-        f"{path.relative_to(ROOT)} imports {module}"
-        for path in sources("kvctl")
-        if module_parts(path)[1] != "lab"
-        for module in imports_of(path)
-        if is_within(module, "kvctl_node")
-        and not any(is_within(module, allowed) for allowed in (*PURE_FOR_KVCTL, *OUTSIDE_FOR_KVCTL))
-    ]
-    assert broken == []
+    others = [path for path in sources("kvctl") if module_parts(path)[1] != "lab"]
+    assert imports_into(others, "kvctl_node", but=(*PURE_FOR_KVCTL, *OUTSIDE_FOR_KVCTL)) == []
 
 
 def test_the_checkers_know_neither_clusters_nor_clients() -> None:
     """They judge the history of any store; what runs workloads and faults stands beside them."""
     reading = ("kvctl.output.text.json_texts", "kvctl_node.config.documents")
     allowed = ("kvctl.experiments.check", "kvctl.errors", "kvctl_node.errors", *reading)
-    pure = ("history", "models", "checkers")
-    broken = [
-        f"{path.relative_to(ROOT)} imports {module}"
+    beside = [f"kvctl.experiments.check.{one}" for one in ("run", "targets", "report")]
+    pure = [
+        path
         for path in sources("kvctl/experiments/check")
-        if module_parts(path)[2] in pure or len(module_parts(path)) == 3
-        for module in imports_of(path)
-        if is_within(module, "kvctl") or is_within(module, "kvctl_node")
-        if not any(is_within(module, one) for one in allowed)
-        or any(
-            is_within(module, f"kvctl.experiments.check.{one}")
-            for one in ("run", "targets", "report")
-        )
+        if not any(is_within(module_name(path), one) for one in beside)
     ]
-    assert broken == []
+    assert imports_into(pure, "kvctl", "kvctl_node", but=allowed) == []
+    assert imports_into(pure, *beside) == []
 
 
 def test_what_kvctl_uses_for_keys_stays_small() -> None:
@@ -362,14 +329,12 @@ def test_imports_are_found_wherever_they_stand() -> None:
     )
     found = {
         alias.name
-        for node in running_nodes(tree)
+        for node in statements(tree)
         if isinstance(node, ast.Import)
         for alias in node.names
     }
     assert found == {"time", "socket"}
-    assert any(
-        isinstance(one, ast.ImportFrom) and one.module == "os" for one in running_nodes(tree)
-    )
+    assert any(isinstance(one, ast.ImportFrom) and one.module == "os" for one in statements(tree))
 
 
 def test_the_story_of_a_put_names_files_that_exist() -> None:
