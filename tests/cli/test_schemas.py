@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import copy
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -72,16 +71,10 @@ down             down
 """Schema and command, played in this order on one cluster."""
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with Cluster(nodes=3) as running:
-        yield running
-
-
 def test_every_command_prints_what_its_schema_says(
-    cluster: Cluster, kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    three_nodes: Cluster, kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+    monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
     records = tmp_path / "records.jsonl"
     records.write_text('{"key": "loaded", "value": "v"}\n')
     places = {"RECORDS": str(records), "DIR": str(tmp_path / "backup")}
@@ -93,7 +86,7 @@ def test_every_command_prints_what_its_schema_says(
             if document == []:  # an empty list
                 assert name == "conflicts"
                 continue
-            jsonschema.validate(document, schema_of(name))
+            jsonschema.Draft202012Validator(schema_of(name)).validate(document)
 
 
 def test_an_error_is_what_its_schema_says(kvctl: Command) -> None:

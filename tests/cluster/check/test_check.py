@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import signal
 import subprocess
 import sys
@@ -17,23 +16,21 @@ from kvctl.check import Result, Verdict
 from kvctl.cluster.cluster import Cluster
 from kvctl.experiments.check.run.fault_schedule import DiskHarm, FaultKind, PlannedFault
 from kvctl.experiments.check.targets.cluster_faults import course_of
+from tests.cluster.command_process import start_kvctl
 
 TIMEOUT_S = 120
 
 
-def kvctl(home: Path, *arguments: str) -> subprocess.Popen[str]:
-    environment = {**os.environ, "KVCTL_HOME": str(home), "TMPDIR": str(home)}
-    return subprocess.Popen(
-        [sys.executable, "-m", "kvctl", *arguments],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        env=environment,
-    )
+@pytest.fixture(autouse=True)
+def without_reports(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """As without `kvctl[report]`: each takes seconds, and the manual has one drawn."""
+    (tmp_path / "sitecustomize.py").write_text('import sys\nsys.modules["matplotlib"] = None\n')
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    monkeypatch.setitem(sys.modules, "matplotlib", None)
 
 
 def verdict_of(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
-    process = kvctl(home, "check", *arguments, "-o", "json")
+    process = start_kvctl(home, "check", *arguments, "-o", "json")
     out, err = process.communicate(timeout=TIMEOUT_S)
     assert out, err
     return json.loads(out), process.returncode
@@ -66,7 +63,7 @@ def test_a_cluster_of_its_own_keeps_its_promises_and_the_files_say_the_same(
 def test_an_interrupt_ends_the_load_and_still_gives_the_verdict(tmp_path: Path) -> None:
     history = tmp_path / "run" / "history.jsonl"
     options = ("--nodes", "1", "--faults", "none", "--rate", "400", "--out", str(history.parent))
-    process = kvctl(tmp_path, "check", "register", *options, "-o", "json")
+    process = start_kvctl(tmp_path, "check", "register", *options, "-o", "json")
     # The file is written in blocks: the first one is there once some operations are done.
     while not (history.exists() and history.stat().st_size):
         with pytest.raises(subprocess.TimeoutExpired):
@@ -97,14 +94,11 @@ def test_a_node_whose_disk_forgot_its_last_writes_has_them_again(three_nodes: Cl
         assert client.get(key, via="n2", r=1).value
 
 
-def test_a_cluster_that_never_came_up_is_unknown(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_cluster_that_never_came_up_is_unknown(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(
         'import sys\nif "kvctl_node" in sys.orig_argv:\n    sys.exit("no")\n'
     )
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    process = kvctl(tmp_path, "check", "--nodes", "1", "--time", "1s")
+    process = start_kvctl(tmp_path, "check", "--nodes", "1", "--time", "1s")
     out, err = process.communicate(timeout=TIMEOUT_S)
     assert (process.returncode, out) == (7, "")
     assert "the cluster never came up, so nothing was checked" in err

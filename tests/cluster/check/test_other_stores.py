@@ -117,8 +117,9 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
 def test_what_is_dumped_can_be_loaded_into_another_store_and_back(
     url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
+    monkeypatch.setattr("kvctl.experiments.check.targets.etcd.KEYS_PER_PAGE", 50)
     kvctl_command = Command(monkeypatch)
-    lines = [{"key": f"a*[{number:04}", "value": "é", "enc": "utf-8"} for number in range(1200)]
+    lines = [{"key": f"a*[{number:04}", "value": "é", "enc": "utf-8"} for number in range(120)]
     lines += [{"key": "a*[binary", "value": "/w==", "enc": "base64"}]
     lines += [{"key_base64": "YSpb/wA=", "value": "x", "enc": "utf-8"}]
     records = tmp_path / "records.jsonl"

@@ -18,15 +18,11 @@ from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle.beside import find_gateway
 from kvctl.errors import PortTakenError
 from kvctl_node.runtime.open_files import allow_connections
+from tests.ports import free_ports
 
 CONNECTIONS = 2000
 PASSWORD = "a secret"
 AUTH = b"*2\r\n$4\r\nAUTH\r\n$8\r\na secret\r\n"
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return int(probe.getsockname()[1])
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +30,7 @@ def port(three_nodes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iter
     """Of a gateway that asks for the password."""
     secret = tmp_path_factory.mktemp("gateway") / "password"
     secret.write_text(f"{PASSWORD}\n")
-    free = free_port()
+    [free] = free_ports(1)
     three_nodes.set_gateway(GatewaySettings(port=free, password_file=str(secret)))
     yield free
     three_nodes.set_gateway(None)

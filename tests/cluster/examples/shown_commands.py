@@ -29,7 +29,7 @@ from typing import NamedTuple
 
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.home import Home
-from tests.cluster.check.other_stores import free_ports
+from tests.ports import free_ports
 from tests.tui.doors.terminal import Terminal
 
 COLUMNS, ROWS = 96, 120

@@ -7,31 +7,17 @@ commands that no page of the manual shows on real nodes.
 from __future__ import annotations
 
 import json
-import os
 import signal
-import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
 import psutil
 import pytest
 
+from tests.cluster.command_process import start_kvctl
+
 PLAY_TIMEOUT_S = 240
 PLAYED = ("merkle", "partition", "quorums", "replace")
-
-
-def kvctl(home: Path, *arguments: str) -> subprocess.Popen[str]:
-    environment = {**os.environ, "KVCTL_HOME": str(home), "TMPDIR": str(home)}
-    environment.pop("KVCTL_CLUSTER", None)
-    return subprocess.Popen(
-        [sys.executable, "-m", "kvctl", *arguments],
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        env=environment,
-    )
 
 
 def left_in(home: Path) -> list[str]:
@@ -46,7 +32,7 @@ def left_in(home: Path) -> list[str]:
 
 def played(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
     """The result of a play, and the exit code; nothing may be left when it is over."""
-    process = kvctl(home, *arguments, "-o", "json")
+    process = start_kvctl(home, *arguments, "-o", "json")
     out, err = process.communicate(timeout=PLAY_TIMEOUT_S)
     assert out, err
     assert left_in(home) == []
@@ -61,7 +47,7 @@ def test_the_demo_holds_on_real_processes(name: str, tmp_path: Path) -> None:
 
 
 def test_an_interrupted_demo_leaves_nothing_behind(tmp_path: Path) -> None:
-    process = kvctl(tmp_path, "demo", "handoff")
+    process = start_kvctl(tmp_path, "demo", "handoff")
     assert process.stdout is not None
     for line in process.stdout:
         if line.startswith("3/"):

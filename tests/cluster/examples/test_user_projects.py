@@ -173,7 +173,7 @@ def test_a_project_with_packages_of_common_names_is_tested_with_and_without_a_cl
 ) -> None:
     project.write("tests/test_own.py", USES_ITS_OWN_MODULES.format(names=COMMON_NAMES))
     project.write("tests/test_cluster.py", USES_THE_FIXTURE)
-    code, output = project.pytest()
+    code, output = project.pytest("--kvctl-nodes", "1")
     assert code == 0, output
     assert f"{len(COMMON_NAMES) + 1} passed" in output
 

@@ -8,8 +8,6 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from pathlib import Path
-from typing import Any
 
 import pytest
 import zmq
@@ -26,6 +24,7 @@ from kvctl_node.runtime.security import (
     load_key,
     load_public_key,
 )
+from tests.cluster.command_process import start_kvctl
 
 Eventually = Callable[[Callable[[], object]], None]
 NO_LINGER_S = 10
@@ -34,17 +33,6 @@ NO_LINGER_S = 10
 @pytest.fixture
 def client(three_nodes: Cluster) -> Client:
     return three_nodes.client()
-
-
-def run_kvctl(home: Path, *arguments: str, **streams: Any) -> subprocess.Popen[bytes]:
-    """The command line as a process of its own, with the standard streams given."""
-    environment = {**os.environ, "KVCTL_HOME": str(home)}
-    environment.pop("KVCTL_CLUSTER", None)
-    return subprocess.Popen(
-        [sys.executable, "-P", "-m", "kvctl", *arguments],
-        env=environment,
-        **{"stdin": subprocess.DEVNULL, "stderr": subprocess.PIPE, **streams},
-    )
 
 
 # ---------------------------------------------------------------------- bytes on sockets
@@ -169,22 +157,14 @@ def test_a_reserve_that_the_disk_does_not_have_refuses_writes_definitely() -> No
 # ---------------------------------------------------------------------- streams of the command line
 
 
-@pytest.fixture(scope="module")
-def filled(three_nodes: Cluster) -> Cluster:
-    client = three_nodes.client()
-    with client.batch(64) as batch:
-        for number in range(3000):
-            batch.put(f"line{number}", "x" * 50)
-    return three_nodes
-
-
 def test_closed_standard_streams_are_refused_rather_than_mistaken_for_empty_ones(
-    filled: Cluster,
+    three_nodes: Cluster,
 ) -> None:
+    three_nodes.client().put("line1", "x")
     script = '"$0" -P -m kvctl put nothing - <&-; echo $?; "$0" -P -m kvctl get line1 >&-; echo $?'
     shell = subprocess.run(
         ["sh", "-c", script, sys.executable],
-        env={**os.environ, "KVCTL_HOME": str(filled.home)},
+        env={**os.environ, "KVCTL_HOME": str(three_nodes.home)},
         capture_output=True,
         timeout=20,
         check=False,
@@ -193,24 +173,24 @@ def test_closed_standard_streams_are_refused_rather_than_mistaken_for_empty_ones
     assert b"error: standard input is closed." in shell.stderr
     assert shell.stderr.count(b"error: ") == 2
     assert b"itself failed" not in shell.stderr
-    assert not filled.client().get("nothing").found
+    assert not three_nodes.client().get("nothing").found
 
 
 def test_ctrl_c_ends_a_load_with_130_and_says_how_far_it_came(
-    filled: Cluster, eventually: Eventually
+    three_nodes: Cluster, eventually: Eventually
 ) -> None:
-    load = run_kvctl(filled.home, "load", stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
+    load = start_kvctl(three_nodes.home, "load", stdin=subprocess.PIPE)
     assert load.stdin is not None
-    load.stdin.write(b'{"key":"begun","value":"1"}\n' + b'{"key":"too long","value":"')
-    load.stdin.write(b"x" * (2 << 20) + b'"}\n')
-    load.stdin.write(b'{"key":"begun too","value":"1"}\n' * 300)
+    load.stdin.write('{"key":"begun","value":"1"}\n' + '{"key":"too long","value":"')
+    load.stdin.write("x" * (2 << 20) + '"}\n')
+    load.stdin.write('{"key":"begun too","value":"1"}\n' * 300)
     load.stdin.flush()
-    client = filled.client()
+    client = three_nodes.client()
     eventually(lambda: client.get("begun too").found)
     load.send_signal(signal.SIGINT)
     _, errors = load.communicate(timeout=NO_LINGER_S)
     assert load.returncode == 130
-    assert b"line 2 (too long): the value has 2097152 bytes" in errors
-    assert b"interrupted." in errors
-    assert b" loaded in " in errors
-    assert b"1 refused" in errors
+    assert "line 2 (too long): the value has 2097152 bytes" in errors
+    assert "interrupted." in errors
+    assert " loaded in " in errors
+    assert "1 refused" in errors

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import re
 import signal
-import socket
 import subprocess
-import sys
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -20,6 +17,8 @@ from aiohttp import web
 
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.observe.facts import UP
+from tests.cluster.command_process import start_kvctl
+from tests.ports import free_ports
 from tests.tui.doors.browser import DEADLINE_S, REBOUND, Browser, browse, find_browser
 from tests.tui.doors.test_dashboard_pty import shows_all_up, states
 
@@ -77,17 +76,9 @@ def command_of(process: psutil.Process) -> list[str]:
 @contextmanager
 def served(cluster: Cluster, *options: str) -> Iterator[Served]:
     """Serve the dashboard of a cluster; ended by ctrl+c, unless a test has ended it."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+    [port] = free_ports(1)
     arguments = ["-c", cluster.name, "dashboard", "--web", "--port", str(port), *options]
-    process = subprocess.Popen(
-        [sys.executable, "-m", "kvctl", *arguments],
-        env=cluster_environment(cluster),
-        stderr=subprocess.PIPE,
-        text=True,
-        start_new_session=True,
-    )
+    process = start_kvctl(cluster.home, *arguments, stdout=None, start_new_session=True)
     assert process.stderr is not None
     try:
         said = process.stderr.readline()
@@ -100,12 +91,6 @@ def served(cluster: Cluster, *options: str) -> Iterator[Served]:
         process.kill()
         process.wait(DEADLINE_S)
         process.stderr.close()
-
-
-def cluster_environment(cluster: Cluster) -> dict[str, str]:
-    """The environment in which kvctl finds the cluster."""
-    kept = {name: value for name, value in os.environ.items() if name != "NO_COLOR"}
-    return {**kept, "KVCTL_HOME": str(cluster.home)}
 
 
 def test_a_page_shows_the_live_cluster_and_changes_nothing(

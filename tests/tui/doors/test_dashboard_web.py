@@ -12,6 +12,7 @@ import sys
 import pytest
 
 from kvctl.dashboard.tui.doors import browser_rules, web
+from tests.ports import free_ports
 
 DEADLINE_S = 30.0
 
@@ -126,9 +127,7 @@ def test_ctrl_c_ends_the_server_although_a_tab_is_open() -> None:
     pytest.importorskip("textual_serve")
     import aiohttp
 
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+    [port] = free_ports(1)
     command = shlex.join([sys.executable, "-c", DEAF_TAB])
     server = subprocess.Popen(
         [sys.executable, "-c", SERVER, command, str(port)], stdout=subprocess.PIPE, text=True

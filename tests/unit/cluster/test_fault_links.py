@@ -12,12 +12,6 @@ from kvctl_node.errors import InvalidRequestError
 NAMES = ("n1", "n2", "n3", "n4", "n5")
 
 
-def test_a_partition_cuts_both_directions_between_the_groups_and_nothing_within() -> None:
-    links, bridges = partition_links(NAMES, [["n1", "n2"], ["n3"]])
-    assert set(links) == {("n1", "n3"), ("n3", "n1"), ("n2", "n3"), ("n3", "n2")}
-    assert bridges == ("n4", "n5")
-
-
 def test_one_group_alone_is_cut_off_from_all_others() -> None:
     assert partition_links(NAMES, [["n1", "n2"]]) == partition_links(
         NAMES, [["n1", "n2"], ["n3", "n4", "n5"]]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+import sys
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,12 @@ JEPSENS = """{:process 0, :type :invoke, :f :write, :value 1}
 {:process 1, :type :ok, :f :read, :value %s}
 """
 STALE = ("0 invoke write a", "0 ok write a", "1 invoke read -", "1 ok read -")
+
+
+@pytest.fixture(autouse=True)
+def without_reports(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As without `kvctl[report]`: each takes a second."""
+    monkeypatch.setitem(sys.modules, "matplotlib", None)
 
 
 @pytest.fixture

@@ -46,7 +46,9 @@ def history() -> History:
     return followed_by(right, *one_by_one("x write <old> | x write new | y read <old>"))
 
 
-def test_the_page_shows_the_verdict_and_a_picture_of_each_violation(history: History) -> None:
+def test_the_page_shows_the_verdict_and_each_violation_and_needs_nothing_from_outside(
+    history: History,
+) -> None:
     verdict = check(history, "register", promised=["recency"])
     page = html_report(history, verdict, title="a <title>", commands=("kvctl check --seed 1",))
     assert "a &lt;title&gt;" in page
@@ -54,11 +56,6 @@ def test_the_page_shows_the_verdict_and_a_picture_of_each_violation(history: His
     violated = sum(finding.violated for finding in verdict.findings)
     assert page.count("<svg") == 1 + violated
     assert "kvctl check --seed 1" in page
-
-
-def test_the_page_needs_nothing_from_outside(history: History) -> None:
-    verdict = check(history, "register", promised=["recency"])
-    page = html_report(history, verdict, title="", commands=())
     references = References()
     references.feed(page)
     assert references.found == []

@@ -1,6 +1,6 @@
 """A causal context is a set of dots; everything else about it is representation."""
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
@@ -32,6 +32,7 @@ def dots_in(context: CausalContext) -> frozenset[tuple[str, int]]:
 
 
 @given(dot_sets)
+@example(frozenset({("n1#1", 2)}))  # two, but not one
 def test_a_context_covers_exactly_the_dots_put_into_it(members):
     context = context_of(members)
     context.check_invariants()
@@ -40,23 +41,9 @@ def test_a_context_covers_exactly_the_dots_put_into_it(members):
 
 @given(dot_sets, dot_sets)
 def test_union_is_the_union_of_the_sets(left, right):
+    """To the last stamp: so it is commutative, associative and idempotent, as theirs is."""
     union = context_of(left).union(context_of(right))
-    union.check_invariants()
-    assert dots_in(union) == left | right
-
-
-@given(dot_sets, dot_sets)
-def test_union_is_commutative_and_idempotent(left, right):
-    a, b = context_of(left), context_of(right)
-    assert a.union(b) == b.union(a)
-    assert a.union(a) == a
-    assert a.union(b).union(b) == a.union(b)
-
-
-@given(dot_sets, dot_sets, dot_sets)
-def test_union_is_associative(one, two, three):
-    a, b, c = context_of(one), context_of(two), context_of(three)
-    assert a.union(b).union(c) == a.union(b.union(c))
+    assert union == context_of(left | right)
 
 
 @given(dot_sets)
@@ -73,9 +60,3 @@ def test_the_same_set_has_one_representation_whatever_the_order(members):
 def test_the_highest_counter_counts_detached_dots_too(members, actor):
     expected = max((counter for name, counter in members if name == actor), default=0)
     assert context_of(members).highest_counter(actor) == expected
-
-
-def test_a_context_can_say_two_but_not_one():
-    context = EMPTY_CONTEXT.with_dot("n1#1", 2, 0)
-    assert context.covers("n1#1", 2)
-    assert not context.covers("n1#1", 1)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -25,19 +24,9 @@ from kvctl_node.requests.traces.observer import Observer
 from kvctl_node.runtime.machine import SystemClock
 from kvctl_node.runtime.security import CurveKey, create_keys, key_path, load_key
 from kvctl_node.runtime.sockets.zmq_transport import ZmqTransport
+from tests.ports import free_ports
 
 DEADLINE_S = 60.0
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports nobody listens on at the moment."""
-    sockets = [socket.socket() for _ in range(count)]
-    for one in sockets:
-        one.bind(("127.0.0.1", 0))
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
 
 
 def make_config(names: tuple[str, ...], limits: LimitsConfig | None = None) -> ClusterConfig:

@@ -9,7 +9,6 @@ import pytest
 import zmq
 
 from kvctl_node.errors import ConfigError
-from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import (
     ClientDescribe,
 )
@@ -33,14 +32,8 @@ from tests.unit.node.runtime.runtime_fixtures import (
 from tests.unit.node.runtime.sockets.transport_rig import Cluster, ask
 
 
-def test_the_clients_key_opens_the_client_socket(cluster: Cluster) -> None:
-    served = cluster.serve("n1")
-    ask(cluster.client(), served, 1)
-    assert served.transport.snapshot().handshakes_accepted == 1
-
-
 @pytest.mark.parametrize("impostor", ["stranger", "n1", "n2"])
-def test_no_other_key_opens_the_client_socket(
+def test_the_clients_key_opens_the_client_socket_and_no_other(
     cluster: Cluster, tmp_path: Path, impostor: str
 ) -> None:
     create_keys(tmp_path / "elsewhere", ["stranger"])
@@ -54,6 +47,7 @@ def test_no_other_key_opens_the_client_socket(
     intruder.send([ClientDescribe(1)])
     wait_until(lambda: served.transport.snapshot().handshakes_refused == 1, served.turn)
     ask(cluster.client(), served, 2)
+    assert served.transport.snapshot().handshakes_accepted == 1
     assert intruder.replies() is None
     assert served.node.requests == [ClientDescribe(2)]
 
@@ -120,11 +114,8 @@ def test_a_node_whose_key_came_later_is_let_in(cluster: Cluster) -> None:
     create_keys(cluster.keys, ["n2"])
     n2 = cluster.serve("n2")
     wait_until(lambda: n2.node.links == [("n1", True)], n1.turn, n2.turn)
-    outbox = Outbox()
-    outbox.send("n1", ReplicaPutAck(1))
-    n2.transport.send(outbox)
-    wait_until(lambda: bool(n1.node.frames), n1.turn)
-    assert n1.node.frames == [PeerFrame("n2", 0, [ReplicaPutAck(1)])]
+    n2.send(n1=[ReplicaPutAck(1)])
+    assert n1.receive(1) == [PeerFrame("n2", 0, [ReplicaPutAck(1)])]
 
 
 def test_strangers_do_not_make_a_node_read_its_keys_over_and_over(

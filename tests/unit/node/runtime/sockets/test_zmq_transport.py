@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import select
 import socket
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -62,8 +63,7 @@ def test_rubbish_on_the_peer_socket_is_counted_by_reason_and_the_rest_is_served(
     peer.socket.send_multipart([b"a", b"b", b"c"])
     peer.socket.send(encode_peer_frame(PeerFrame("n1", 0, [])))
     peer.socket.send(GOOD)
-    wait_until(lambda: bool(served.node.frames), served.turn)
-    assert served.node.frames == [decode_peer_frame(GOOD)]
+    assert served.receive(1) == [decode_peer_frame(GOOD)]
     reasons = [*RUBBISH, "multipart", "impostor"]
     assert served.transport.peer_traffic.malformed == dict.fromkeys(reasons, 1)
     assert served.transport.peer_traffic.frames_in == 1
@@ -187,13 +187,8 @@ def test_a_handshake_that_is_cut_short_is_left_to_the_reconnection(cluster: Clus
 def test_messages_to_a_peer_arrive_in_one_frame_in_order(cluster: Cluster) -> None:
     n1, n2 = linked(cluster)
     messages = [HandoffAck(10_000 + number) for number in range(50)]
-    outbox = Outbox()
-    for message in messages:
-        outbox.send("n2", message)
-    outbox.ring_epoch = 9
-    n1.transport.send(outbox)
-    wait_until(lambda: bool(n2.node.frames), n2.turn)
-    assert n2.node.frames == [PeerFrame("n1", 9, messages)]
+    n1.send(ring_epoch=9, n2=messages)
+    assert n2.receive(50) == [PeerFrame("n1", 9, messages)]
     assert n1.transport.peer_traffic.messages_out == 50
     assert n2.transport.peer_traffic.messages_in == 50
     assert n1.transport.peer_traffic.bytes_out == n2.transport.peer_traffic.bytes_in > 50 * 4
@@ -203,35 +198,21 @@ def test_a_message_to_an_absent_peer_is_dropped_counted_and_never_delivered_late
     cluster: Cluster,
 ) -> None:
     n1 = cluster.serve("n1")
-    outbox = Outbox()
-    outbox.send("n2", ReplicaPutAck(1))
-    outbox.send("n7", ReplicaPutAck(1))
-    n1.transport.send(outbox)
+    n1.send(n2=[ReplicaPutAck(1)], n7=[ReplicaPutAck(1)])
     assert n1.transport.peer_traffic.dropped == {"peer_unreachable": 2}
     n2 = cluster.serve("n2")
     wait_until(lambda: bool(n1.node.links), n1.turn, n2.turn)
-    fresh = Outbox()
-    fresh.send("n2", ReplicaPutAck(2))
-    n1.transport.send(fresh)
-    wait_until(lambda: bool(n2.node.frames), n2.turn)
-    assert n2.node.frames == [PeerFrame("n1", 0, [ReplicaPutAck(2)])]
+    n1.send(n2=[ReplicaPutAck(2)])
+    assert n2.receive(1) == [PeerFrame("n1", 0, [ReplicaPutAck(2)])]
 
 
 def test_a_peer_that_reads_nothing_costs_a_bounded_queue_and_counted_drops(
     small_cluster: Cluster,
 ) -> None:
     n1, n2 = linked(small_cluster)
-    dropped = n1.transport.peer_traffic.dropped
-    content = b"v" * 2000
-
-    def send() -> None:
-        outbox = Outbox()
-        outbox.send("n2", ReplicaPut(1, b"k", content, b"", 2))
-        n1.transport.send(outbox)
-
-    wait_until(lambda: dropped["peer_queue_full"] >= 10, send)
-    sent = n1.transport.peer_traffic.frames_out
-    wait_until(lambda: len(n2.node.frames) == sent, n2.turn)
+    sent, put = n1.transport.peer_traffic, ReplicaPut(1, b"k", b"v" * 2000, b"", 2)
+    wait_until(lambda: sent.dropped["peer_queue_full"] >= 10, lambda: n1.send(n2=[put]))
+    assert len(n2.receive(sent.frames_out)) == sent.frames_out
 
 
 # ------------------------------------------------------------------ sizes and bounds
@@ -241,29 +222,20 @@ def test_a_frame_that_would_get_too_large_is_split_in_order(small_cluster: Clust
     n1, n2 = linked(small_cluster)
     messages = [ReplicaPut(number, b"k", b"v" * 900, b"", 2) for number in range(17)]
     messages.insert(5, ReplicaPut(99, b"k", b"v" * 5000, b"", 2))
-    outbox = Outbox()
-    for message in messages:
-        outbox.send("n2", message)
-    n1.transport.send(outbox)
-    wait_until(lambda: sum(len(frame.messages) for frame in n2.node.frames) == 18, n2.turn)
-    assert [message for frame in n2.node.frames for message in frame.messages] == messages
-    assert len(n2.node.frames) > 4
-    for frame in n2.node.frames:
-        assert len(encode_peer_frame(frame)) <= SMALL.frame_bytes_max // 2 or (
-            len(frame.messages) == 1
-        )
+    n1.send(n2=messages)
+    frames = n2.receive(18)
+    assert [message for frame in frames for message in frame.messages] == messages
+    large = [one for one in frames if len(encode_peer_frame(one)) > SMALL.frame_bytes_max // 2]
+    assert [one.messages for one in large] == [[messages[5]]]
 
 
 def test_one_message_over_the_frame_limit_is_dropped_and_the_others_are_sent(
     small_cluster: Cluster,
 ) -> None:
     n1, n2 = linked(small_cluster)
-    outbox = Outbox()
-    for number, size in ((1, 10), (2, SMALL.message_bytes_max), (3, 10)):
-        outbox.send("n2", ReplicaGetReply(number, 1, b"v" * size))
-    n1.transport.send(outbox)
-    wait_until(lambda: sum(len(frame.messages) for frame in n2.node.frames) == 2, n2.turn)
-    assert [one.id for frame in n2.node.frames for one in frame.messages] == [1, 3]
+    sizes = {1: 10, 2: SMALL.message_bytes_max, 3: 10}
+    n1.send(n2=[ReplicaGetReply(number, 1, b"v" * size) for number, size in sizes.items()])
+    assert [one.id for frame in n2.receive(2) for one in frame.messages] == [1, 3]
     assert n1.transport.peer_traffic.dropped == {"oversized": 1}
     assert n1.node.links == [("n2", True)]
 
@@ -273,43 +245,22 @@ def test_more_messages_than_a_frame_may_hold_are_split(
 ) -> None:
     monkeypatch.setattr(traffic, "MESSAGES_PER_FRAME_MAX", 3)
     n1, n2 = linked(cluster)
-    outbox = Outbox()
-    for number in range(10):
-        outbox.send("n2", HandoffAck(number))
-    n1.transport.send(outbox)
-    wait_until(lambda: sum(len(frame.messages) for frame in n2.node.frames) == 10, n2.turn)
-    assert [one.id for frame in n2.node.frames for one in frame.messages] == list(range(10))
-    assert max(len(frame.messages) for frame in n2.node.frames) <= 3
+    n1.send(n2=[HandoffAck(number) for number in range(10)])
+    frames = n2.receive(10)
+    assert [one.id for frame in frames for one in frame.messages] == list(range(10))
+    assert max(len(frame.messages) for frame in frames) <= 3
 
 
-def test_a_turn_takes_in_a_bounded_number_of_frames_and_the_next_the_rest(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("bound", "value", "requests_max"),
+    [("FRAMES_PER_TURN_MAX", 4, 4), ("BYTES_PER_TURN_MAX", 2500, 3)],
+)
+def test_a_turn_takes_in_only_so_much_and_the_next_the_rest(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, bound: str, value: int, requests_max: int
 ) -> None:
-    monkeypatch.setattr(traffic, "FRAMES_PER_TURN_MAX", 4)
-    served = cluster.serve("n1")
-    client = cluster.client()
-    ask(client, served, 0)
-    for number in range(1, 11):
-        client.send([ClientDescribe(number)])
-    taken: list[int] = []
-
-    def turn() -> None:
-        before = len(served.node.requests)
-        served.turn()
-        taken.append(len(served.node.requests) - before)
-
-    wait_until(lambda: len(served.node.requests) == 11, turn)
-    assert max(taken) <= 4
-    assert [one.id for one in served.node.requests] == list(range(11))
-
-
-def test_a_turn_takes_in_a_bounded_number_of_bytes(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(traffic, "BYTES_PER_TURN_MAX", 2500)
-    served = cluster.serve("n1")
-    client = cluster.client()
-    for number in range(9):
+    monkeypatch.setattr(traffic, bound, value)
+    served, client = cluster.serve("n1"), cluster.client()
+    for number in range(11):
         client.send([ClientGet(number, b"k" * 1000, 1)])
     taken: list[int] = []
 
@@ -318,8 +269,9 @@ def test_a_turn_takes_in_a_bounded_number_of_bytes(
         served.turn()
         taken.append(len(served.node.requests) - before)
 
-    wait_until(lambda: len(served.node.requests) == 9, turn)
-    assert max(taken) <= 3
+    wait_until(lambda: len(served.node.requests) == 11, turn)
+    assert max(taken) <= requests_max
+    assert [one.id for one in served.node.requests] == list(range(11))
 
 
 def test_what_a_turn_left_makes_the_next_poll_return_at_once(
@@ -367,9 +319,7 @@ def test_a_request_that_came_while_answers_were_sent_is_found(cluster: Cluster) 
 
 def test_a_reply_to_a_client_that_left_is_counted(cluster: Cluster) -> None:
     served = cluster.serve("n1")
-    outbox = Outbox()
-    outbox.reply(b"\x00gone", QuorumSet(1))
-    served.transport.send(outbox)
+    served.reply(b"\x00gone", QuorumSet(1))
     assert served.transport.client_traffic.dropped == {"client_gone": 1}
     ask(cluster.client(), served, 1)
 
@@ -387,11 +337,6 @@ def test_a_client_that_reads_nothing_costs_a_bounded_queue_and_counted_drops(
     idle.send([ClientDescribe(1)])
     wait_until(lambda: bool(identities), learn)
     dropped = served.transport.client_traffic.dropped
-
-    def reply() -> None:
-        outbox = Outbox()
-        outbox.reply(identities[0], GetDone(1, b"v" * 2000, "n1", ("n1",)))
-        served.transport.send(outbox)
-
+    reply = partial(served.reply, identities[0], GetDone(1, b"v" * 2000, "n1", ("n1",)))
     wait_until(lambda: dropped["client_queue_full"] >= 10, reply)
     ask(small_cluster.client(), served, 2)

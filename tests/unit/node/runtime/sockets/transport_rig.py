@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from kvctl_node.config import ClusterConfig, LimitsConfig
+from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import (
     ClientDescribe,
+    ClientReply,
     QuorumSet,
 )
+from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 from kvctl_node.runtime.machine import SystemClock
 from kvctl_node.runtime.security import (
     CurveKey,
@@ -48,6 +52,28 @@ class Served:
                 node.outbox.reply(client, QuorumSet(request.id))
         transport.send(node.outbox)
         node.outbox.clear()
+
+    def send(self, *, ring_epoch: int = 0, **messages: Sequence[PeerMessage]) -> None:
+        """Send to each named peer its messages, as one turn."""
+        outbox = Outbox()
+        outbox.ring_epoch = ring_epoch
+        for peer, queue in messages.items():
+            for message in queue:
+                outbox.send(peer, message)
+        self.transport.send(outbox)
+
+    def reply(self, client: bytes, reply: ClientReply) -> None:
+        """Send it, as one turn."""
+        outbox = Outbox()
+        outbox.reply(client, reply)
+        self.transport.send(outbox)
+
+    def receive(self, count: int) -> list[PeerFrame]:
+        """The next frames, once they hold so many messages."""
+        frames = self.node.frames
+        wait_until(lambda: sum(len(frame.messages) for frame in frames) >= count, self.turn)
+        self.node.frames = []
+        return frames
 
 
 class Cluster:
