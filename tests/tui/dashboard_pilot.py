@@ -141,6 +141,7 @@ class Dashboard:
         """Paint, and wait until the screen shows it."""
         self.app.paint()
         await self.pilot.pause()
+        self.app.screen._compositor.render_partial_update()
 
     async def look_up(self) -> None:
         """Let the page look up what it wants to know, and paint."""
@@ -222,10 +223,11 @@ def busy_cluster() -> list[Observation]:
 
 @asynccontextmanager
 async def quick(pilot: Pilot[None]) -> AsyncIterator[None]:
-    """After every key, wait until all that follows from it at once is done and drawn.
+    """After every key, wait until all that follows from it at once is done.
 
     Textual sends a message to each widget for that, several times, and then waits until the process
-    is idle. That took three quarters of the time of these tests.
+    is idle. That took three quarters of the time of these tests. And it draws each picture on the
+    way, for no terminal: here only those are drawn at which a test settles.
     """
     loop: Any = asyncio.get_running_loop()
 
@@ -242,6 +244,7 @@ async def quick(pilot: Pilot[None]) -> AsyncIterator[None]:
         mock.patch("textual.app.wait_for_idle", all_done),
         mock.patch("textual.pilot.wait_for_idle", all_done),
         mock.patch.object(pilot, "_wait_for_screen", all_done),
+        mock.patch("textual._compositor.Compositor.render_update", lambda *_, **__: None),
     ):
         yield
 
