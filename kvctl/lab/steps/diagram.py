@@ -7,7 +7,7 @@
         c0->>p0: put cart = apples
         Note over p0: stores cart = apples
         p0->>p1: put cart = apples
-        p0-xp1: get cart
+        p0-xp1: get cart (lost)
 
 An arrow stands where a message arrived, and one with a cross where it was lost. Source:
 mermaid.js.org/syntax/sequenceDiagram.html.
@@ -94,7 +94,8 @@ def _arrow(entry: Entry, places: dict[str, str]) -> str:
     # What is of a key reads as a sentence; `hashes: 8 partitions` does not.
     between = " " if entry.key or entry.kind in _WITH_CLIENT or not entry.text else ": "
     told = f"{entry.message}{between}{entry.text}".strip()
-    return f"{ends}: {_wrapped(told)}"
+    lost = " (lost)" if entry.kind is EntryKind.LOST else ""  # the cross is easily overlooked
+    return f"{ends}: {_wrapped(told)}{lost}"
 
 
 def _wrapped(text: str) -> str:

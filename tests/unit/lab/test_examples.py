@@ -41,3 +41,4 @@ def test_a_diagram_has_the_messages_of_its_run(name: str) -> None:
     assert all(len(line) < 700 for line in lines)
     assert not [line for line in lines if "..." in line], "no sentence is cut off"
     assert not [line for line in lines if "= had" in line], "an answer is no value"
+    assert all(line.endswith("(lost)") for line in lines if "-xp" in line)
