@@ -12,6 +12,7 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone, PutKind, RepairMode
 from kvctl_node.protocol.peer_messages import Forward, PeerFrame, ReplicaRefused
 from kvctl_node.protocol.repair_messages import MerkleQuery
+from tests.scenarios.frames import write_behind_back
 
 
 def siblings(content):
@@ -45,6 +46,16 @@ def test_a_blocking_get_with_r_one_answers_for_all_replicas_or_not_at_all():
     assert isinstance(cluster.get("n1", "k"), GetDone)
     failed = cluster.get("n1", "k", repair=RepairMode.BLOCKING)
     assert isinstance(failed, Failed) and failed.kind == FailureKind.UNAVAILABLE
+
+
+def test_a_blocking_get_answers_with_what_it_repaired_and_not_with_what_came_meanwhile():
+    """Only n3 has that, so the next read of n1 and n2 would go back."""
+    cluster = VirtualCluster(3)
+    write_behind_back(cluster, "n1", "k", b"repaired")
+    write_behind_back(cluster, "n3", "k", b"late")
+    cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=0.1)
+    cluster.network.quality["n3", "n1"] = LinkQuality(delay_s=0.15)
+    assert siblings(cluster.get("n1", "k", repair=RepairMode.BLOCKING).content) == ["repaired"]
 
 
 def test_a_network_that_repeats_messages_does_not_apply_a_forwarded_put_twice():

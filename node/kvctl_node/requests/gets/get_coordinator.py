@@ -115,19 +115,21 @@ class GetCoordinator(RequestCoordinator):
         return Quorum((Group(needed, by_node, self._slots.size),), by_node)
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
-        if type(message) is ReplicaSame:
+        if isinstance(message, ReplicaRefused):
+            self.on_link_lost(sender, now)
+        elif self._repairing is not None:
+            # The answer will be what is being repaired: copies that come now are no part of it.
+            if isinstance(message, ReplicaPutAck):
+                self._repairing.add_ack(sender)
+                self._consider_repair(now)
+        elif type(message) is ReplicaSame:
             if self._quorum.add_ack(sender):
                 if self._round is not None:
                     self._round.held[sender] = b"" if self._local is None else self._local.content
                 self._consider(now)
-        elif isinstance(message, ReplicaGetReply):
-            if self._quorum.is_waiting_for(sender):
-                self._add(sender, message.state, message.content, message.recent)
-                self._consider(now)
-        elif isinstance(message, ReplicaRefused):
-            self.on_link_lost(sender, now)
-        elif isinstance(message, ReplicaPutAck):
-            self._on_repaired(sender, now)
+        elif isinstance(message, ReplicaGetReply) and self._quorum.is_waiting_for(sender):
+            self._add(sender, message.state, message.content, message.recent)
+            self._consider(now)
 
     def _add(self, node: str, state: int, content: bytes, recent: bytes) -> None:
         """A replica does not hold what this node does, or cannot say."""
@@ -146,7 +148,7 @@ class GetCoordinator(RequestCoordinator):
 
     def _consider(self, now: Instant) -> None:
         quorum = self._quorum
-        if not self.answered and self._repairing is None:
+        if not self.answered:
             if quorum.is_reached:
                 if self._request.repair == _BLOCKING and (self._differs or self._is_moving):
                     self._repair_first(now)
@@ -241,11 +243,6 @@ class GetCoordinator(RequestCoordinator):
             repairing.add_ack(self.here.name)
         self._consider_repair(now)
 
-    def _on_repaired(self, sender: str, now: Instant) -> None:
-        if self._repairing is not None and not self.answered:
-            self._repairing.add_ack(sender)
-            self._consider_repair(now)
-
     def _consider_repair(self, now: Instant) -> None:
         assert self._repairing is not None
         state = self._repairing.state
@@ -293,7 +290,7 @@ class GetCoordinator(RequestCoordinator):
     # ------------------------------------------------------------ the rest
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
-        if self._repairing is not None and not self.answered:
+        if self._repairing is not None:
             self._repairing.add_failure(peer)
             self._consider_repair(now)
         elif self._quorum.is_waiting_for(peer):
