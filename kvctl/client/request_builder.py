@@ -369,5 +369,5 @@ def _encode(text: str, what: str) -> bytes:
     except UnicodeEncodeError as error:
         raise InvalidRequestError(
             f"{what} must be valid Unicode text.",
-            hint="it holds half of a surrogate pair; give bytes instead.",
+            hint="it holds half of a surrogate pair; only a value may be any bytes.",
         ) from error
