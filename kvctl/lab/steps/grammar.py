@@ -195,6 +195,14 @@ def _damage(cluster: SteppedCluster, words: Words) -> None:
     cluster.note(name, f"cannot read its copy of {key} any more")
 
 
+def _disk(cluster: SteppedCluster, words: Words) -> None:
+    name, state = cluster.existing(words.said[0]), words.said[1]
+    if state not in ("full", "free"):
+        raise StepError("a disk is full or free.", hint=f"disk {name} full")
+    is_full = cluster.hosts[name].storage.full = state == "full"
+    cluster.note(name, "has a full disk, and takes no writes" if is_full else "has room again")
+
+
 def _cut(cluster: SteppedCluster, words: Words) -> None:
     names, centers = list(cluster.hosts), nodes_by_center(cluster.config)
     if any(">" in word for word in words.said):
@@ -383,6 +391,7 @@ STEPS: Final[dict[str, StepKind]] = {
         ),
         StepKind("restore NODE", "A node that is down gets back the copy of its disk.", _restore),
         StepKind("damage NODE KEY", "A copy on a disk cannot be read any more.", _damage),
+        StepKind("disk NODE full|free", "A disk takes no writes, or has room again.", _disk),
         StepKind(
             "cut NODE,... [--kind KIND]",
             "Links lose all, or all of a kind: `cut n1,n2 n3`, `cut n1>n3`.",

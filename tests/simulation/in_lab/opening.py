@@ -6,7 +6,7 @@ import heapq
 import random
 from collections import deque
 from collections.abc import Iterator, Sequence
-from itertools import count, pairwise
+from itertools import count, pairwise, product
 
 import msgspec
 
@@ -33,12 +33,13 @@ SETTLED_S = 20.0
 """In this time a healed cluster settles, as a rule."""
 IDLE_S = 5.0
 SPREAD = 0.5
-ATTEMPTS_MAX = 6
+ATTEMPTS_MAX = 32
 
 
 def open_failure(options: Options) -> str | None:
-    """The file of a run that goes wrong like this one, None if the lab does not get there. What is
-    wrong may break another promise first, as more is judged at the end of a run than before.
+    """The file of a run that goes wrong like this one, None if the lab does not get there. If no
+    attempt breaks the same promise, another will do: more is judged at the end of a run than
+    before.
 
     It opens before the last step, which goes wrong.
     """
@@ -47,16 +48,21 @@ def open_failure(options: Options) -> str | None:
     violation = recording.violation
     if violation is None:
         return None
-    for number in range(ATTEMPTS_MAX):
-        for key in (text_of(violation.key), ""):
-            run = replay(settings_of(options), recording, key, number)
-            if run.violation is not None:
-                return _text(_shortest(run, run.violation.number))
-    return None
+    found: JudgedRun | None = None
+    for number, key in product(range(ATTEMPTS_MAX), (text_of(violation.key), "")):
+        run = replay(settings_of(options), recording, key, number)
+        if run.violation is not None and run.violation.number == violation.number:
+            found = run
+            break
+        if run.violation is not None:
+            found = found or run
+    return None if found is None else _text(_shortest(found))
 
 
-def _shortest(run: JudgedRun, promise: int) -> JudgedRun:
+def _shortest(run: JudgedRun) -> JudgedRun:
     """The fewest steps, and the fewest settings, with which the same promise is broken."""
+    assert run.violation is not None
+    promise = run.violation.number
 
     def is_broken(one: JudgedRun) -> bool:
         return one.violation is not None and one.violation.number == promise
@@ -153,6 +159,8 @@ class _Replay:
                 yield f"{line} {cluster.air.name_of(flight)}"
         yield "heal"
         for host in cluster.hosts.values():
+            if host.storage.full:
+                yield f"disk {host.name} free"
             yield f"{'restart' if host.node is None else 'resume'} {host.name}"
         for seconds in (SETTLED_S, CONVERGENCE_S_MAX):
             if seconds == SETTLED_S or cluster.unsettled()[1]:

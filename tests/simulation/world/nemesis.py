@@ -95,7 +95,8 @@ class Nemesis:
         for host in cluster.hosts.values():
             host.turn_s = 0.0
             host.wall_ahead_ms = self._usual_ahead_ms.get(host.name, host.wall_ahead_ms)
-            host.storage.full = host.storage.fail_next_commit = False
+            cluster.set_full(host.name, False)
+            host.storage.fail_next_commit = False
             host.dies_at = None
             if host.paused:
                 cluster.resume(host.name)
@@ -251,10 +252,9 @@ class Nemesis:
     # ------------------------------------------------------------ disks
 
     def _fill_disk(self) -> None:
-        host = self._cluster.hosts[self._rng.choice(list(self._cluster.hosts))]
-        host.storage.full = True
-        self._cluster.note(f"# the disk of {host.name} is full")
-        self._later(self._rng.uniform(*CUT_S), partial(setattr, host.storage, "full", False))
+        name = self._rng.choice(list(self._cluster.hosts))
+        self._cluster.set_full(name, True)
+        self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_full, name, False))
 
     def _flip(self) -> None:
         """What only expendable disks have could be damaged on all of them, and stay so for ever."""

@@ -123,6 +123,13 @@ class NotedHosts(JudgedHosts):
         self.note(f"restore {name}")
         super().restore(name, image)
 
+    def set_full(self, name: str, is_full: bool) -> None:
+        """A disk takes no writes, or has room again."""
+        storage = self.hosts[name].storage
+        if storage.full != is_full:
+            storage.full = is_full
+            self.note(f"disk {name} {'full' if is_full else 'free'}")
+
     def damage(self, name: str, key: bytes) -> None:
         self.note(f"damage {name} {quoted(key.decode())}")
         super().damage(name, key)

@@ -139,6 +139,8 @@ def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> No
             ("put cart a", "settle", "damage n1 cart", "get cart --via n1 -r 3", "settle"),
             "n1 stores cart = a",
         ),
+        (("disk n1 full", "put cart a --via n1"), "n1 takes no writes"),
+        (("disk n1 full", "disk n1 free", "put cart a --via n1"), "n1 stores cart = a"),
         (("put cart a --via n1", "get cart --via n3 --repair blocking", "settle"), "n3 stores"),
     ],
 )
@@ -194,6 +196,7 @@ def test_a_later_step_that_is_not_possible_stays_the_next_one() -> None:
         ("get cart --repair soon", "no repair is 'soon'.", "blocking"),
         ("crash n1\nrestore n1", "there is no backup of n1.", "backup n1 makes one."),
         ("damage n1 cart", "n1 has no copy of cart.", ""),
+        ("disk n1 broken", "a disk is full or free.", "disk n1 full"),
         ("cut n1 n2 --kind letters", "letters", "put-ack"),
         ("heal f2", "there is no cut f2.", "no link is cut"),
         ("cut n1 n2\nheal n1", "there is no cut n1.", "there are f1."),
