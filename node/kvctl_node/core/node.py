@@ -217,6 +217,8 @@ class Node:
             # A new disk under an old name changes the map, and not the ring.
             if self._ring.map.hash != before.hash or (is_first and self._ring.moving):
                 self._follow_ring(now)
+            if is_first:
+                self.parts.filling.on_first_map()
 
     def _find_own_place(self) -> None:
         """Whether the map in force lists this node.

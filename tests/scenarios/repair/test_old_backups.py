@@ -159,6 +159,27 @@ def test_a_disk_that_only_peers_know_as_old_votes_under_a_new_uuid(is_killed: bo
     assert values(cluster.get("n2", "k", r=3)) == ["old"]
 
 
+def test_a_backup_from_before_a_node_owned_anything_is_not_taken_for_whole():
+    """By the map on it nothing is lost: only the map of today tells."""
+    cluster = cluster_of(3)
+    keys = [f"k{number}" for number in range(20)]
+    for key in keys:
+        cluster.put("n1", key, "v", w=3)
+    joiner = cluster.add_machine("n4")
+    assert cluster.run_until(lambda: cluster.node("n4").knows_ring, 20)
+    images = images_of(cluster, "n4")
+    cluster.change_members("n1", add=[joiner])
+    assert cluster.run_until(lambda: cluster.node("n4").ring_epoch == 4, 60)
+    owned = [key for key in keys if "n4" in cluster.copies(key)]
+    put_back(cluster, images)
+    assert cluster.run_until(lambda: cluster.node("n4").ring_epoch == 4, 60)
+    replica = cluster.node("n4").parts.replica
+    assert owned
+    assert not any(replica.witness(*place_of(cluster, key)) == (None, True) for key in owned)
+    settle(cluster)
+    assert all(cluster.copies(key)["n4"] for key in owned)
+
+
 def test_the_only_copy_of_a_write_survives_a_standstill_longer_than_the_grace():
     cluster = cluster_of(3)
     cluster.put("n1", "gone", "v", w=3)

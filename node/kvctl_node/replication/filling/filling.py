@@ -11,6 +11,9 @@ There are four reasons:
 * **A damaged record was replaced** (`replica/doubted_copies`). Then only its key is in doubt, not
   the partition around it.
 
+A loss concerns what the node gains as well as what it owns: once it has said that it is whole,
+reads may go over to it at any moment.
+
 A partition is whole when this node was compared with enough of its owners since the last reason to
 fill anything. What an owner itself may lack is told at the end of the comparison, partition by
 partition: damage comes to light while keys are listed. Owners are compared one after the other;
@@ -56,6 +59,8 @@ class Filling:
         self._replica = replica
         self._outbox = outbox
         self._storage = replica.storage
+        self._knows_ring = False
+        """Until a map takes force, the node may own or gain more than the map on its disk says."""
         self._since = 0
         """Comparisons up to this number prove nothing any more. They are numbered in the order in
         which they began."""
@@ -113,6 +118,11 @@ class Filling:
         self._forget_compared()
         unproven = self._find_unproven()
         self._outbox.record("rebuild_started", reason=self.loss, partitions=len(unproven))
+        self._note_whole()
+
+    def on_first_map(self) -> None:
+        """A map has taken force: what concerns nothing in it is no loss."""
+        self._knows_ring = True
         self._note_whole()
 
     def on_new_ring(self) -> None:
@@ -194,7 +204,10 @@ class Filling:
     def _note_whole(self) -> None:
         """Note what is whole by now."""
         met = sorted(self._met)
-        if self.loss and not self._find_unproven():
+        unproven = self.loss and self._find_unproven()
+        if not (met or self._knows_ring):
+            return
+        if self.loss and not unproven:
             self._outbox.record("rebuild_finished", compared_with=met)
             self._lost = None
             self._note_loss("")
@@ -209,26 +222,24 @@ class Filling:
     def _settle_doubts(self) -> None:
         """What was compared with enough owners is authoritative again."""
         doubted, partition_of = self._replica.doubted, self._ring.map.partition_of
-        settled = [
-            key
-            for key in doubted.keys
-            if not self._ring.owns(partition_of(key)) or self._is_compared(partition_of(key))
-        ]
+        settled = [key for key in doubted.keys if not self._may_lack(partition_of(key))]
         if settled:
             doubted.settle(settled)
             self._outbox.record("copies_proven", count=len(settled), doubted=len(doubted))
 
-    def _is_compared(self, partition: int) -> bool:
-        """Whether this node was compared with enough owners since the last reason to fill."""
-        return self.is_enough(partition, whole=self._whole(partition), met=self._met)
+    def _may_lack(self, partition: int) -> bool:
+        """Whether this node owns or gains the partition, and was not compared with enough of its
+        owners since the last reason to fill."""
+        if partition in self._ring.gained:
+            return not self._may_switch(partition)
+        if not self._ring.owns(partition):
+            return False
+        return not self.is_enough(partition, whole=self._whole(partition), met=self._met)
 
     def _find_unproven(self) -> set[int]:
-        """The owned partitions that the loss still concerns."""
-        self._replica.unproven = {
-            partition
-            for partition in self._ring.map.partitions_of(self._ring.name)
-            if (self._lost is None or partition in self._lost) and not self._is_compared(partition)
-        }
+        """The partitions that the loss still concerns."""
+        lost = range(self._ring.map.partitions) if self._lost is None else self._lost
+        self._replica.unproven = set(filter(self._may_lack, lost))
         return self._replica.unproven
 
     def _may_switch(self, partition: int) -> bool:
@@ -243,4 +254,4 @@ class Filling:
 
     def check_invariants(self) -> None:
         """Assert that unproven partitions exist exactly while rebuilding."""
-        assert bool(self.loss) == bool(self._replica.unproven)
+        assert bool(self.loss) == bool(self._replica.unproven) or not self._knows_ring

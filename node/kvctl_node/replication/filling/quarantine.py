@@ -89,10 +89,11 @@ class Quarantine:
 
     def _consider(self, holes: frozenset[int]) -> None:
         owned = holes.intersection(self._ring.map.partitions_of(self._ring.name))
-        missing = self._missing_co_owners(owned)
         if owned and self._ring.map.n == 1:
             self._keep("its keys have no other owners")
             return
+        owned |= holes & self._ring.gained
+        missing = self._missing_co_owners(owned)
         if missing:
             self._keep(f"too few owners of its keys can be reached: {', '.join(missing)} cannot")
             return

@@ -88,7 +88,7 @@ class Replica:
         self.merkle = merkle
         """Told of every change of a copy, in the turn that makes it."""
         self.unproven: set[int] = set()
-        """Owned partitions of which nothing here counts in reads
+        """Partitions, owned or gained, of which nothing here counts in reads after a loss
         (`kvctl_node.replication.filling.filling`)."""
         self.gaining: set[int] = set()
         """Partitions that are only being filled
