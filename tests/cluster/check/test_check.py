@@ -132,3 +132,15 @@ def test_the_fixture_fails_on_a_broken_promise_with_the_first_lines_of_the_repor
             keys=1,
             demand="linearizability",
         )
+
+
+def test_a_pause_ends_though_another_fault_has_killed_one_of_its_nodes(
+    three_nodes: Cluster,
+) -> None:
+    """Damage is always done to the same disk, whatever else befalls its node."""
+    three_nodes.reset()
+    course = course_of(three_nodes, PlannedFault(0, FaultKind.PAUSE, 0.0, 1.0, ("n1", "n2")))
+    next(course)
+    three_nodes.kill("n1")
+    assert next(course) == 2
+    assert three_nodes.status().node("n2").state != "paused"

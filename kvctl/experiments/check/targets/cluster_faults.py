@@ -42,7 +42,8 @@ def course_of(cluster: Cluster, fault: PlannedFault) -> Course:
         case FaultKind.PAUSE:
             paused = cluster.pause(*fault.nodes)
             yield 0
-            cluster.resume(*paused)
+            for node in cluster.running_pids().keys() & paused:  # damage kills its node
+                cluster.resume(node)
             yield len(paused)
         case FaultKind.KILL | FaultKind.RESTART:
             take_away = cluster.kill if fault.kind is FaultKind.KILL else cluster.stop
