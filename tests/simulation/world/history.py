@@ -143,6 +143,13 @@ class KeyHistory:
             }
         return ended
 
+    def with_other_attempts(self, ended: set[Dot]) -> set[Dot]:
+        """These, and the other dots of their requests that go with them."""
+        versions = [self.versions[dot] for dot in ended if dot in self.versions]
+        return ended | {
+            dot for one in versions for dot in one.write.dots if self.versions[dot].goes_with(one)
+        }
+
     @property
     def forgotten(self) -> set[Dot]:
         """What had ended, or was a tombstone, when it was forgotten for good."""

@@ -233,7 +233,7 @@ class Oracle:
             )
         context = decode_context(reply.context)
         if write.kind is PutKind.OVERWRITE:
-            allowed = history.ended_by(write.dots | history.reaped)
+            allowed = history.with_other_attempts(history.ended_by(write.dots | history.reaped))
         else:
             allowed = {dot for dot in history.versions if write.seen.covers(*dot)} | write.dots
         for dot, version in history.versions.items():
