@@ -59,7 +59,7 @@ class Filling:
         self._replica = replica
         self._outbox = outbox
         self._storage = replica.storage
-        self._knows_ring = False
+        self._has_map_in_force = False
         """Until a map takes force, the node may own or gain more than the map on its disk says."""
         self._since = 0
         """Comparisons up to this number prove nothing any more. They are numbered in the order in
@@ -122,7 +122,7 @@ class Filling:
 
     def on_first_map(self) -> None:
         """A map has taken force: what concerns nothing in it is no loss."""
-        self._knows_ring = True
+        self._has_map_in_force = True
         self._note_whole()
 
     def on_new_ring(self) -> None:
@@ -205,7 +205,7 @@ class Filling:
         """Note what is whole by now."""
         met = sorted(self._met)
         unproven = self.loss and self._find_unproven()
-        if not (met or self._knows_ring):
+        if not (met or self._has_map_in_force):
             return
         if self.loss and not unproven:
             self._outbox.record("rebuild_finished", compared_with=met)
@@ -254,4 +254,4 @@ class Filling:
 
     def check_invariants(self) -> None:
         """Assert that unproven partitions exist exactly while rebuilding."""
-        assert bool(self.loss) == bool(self._replica.unproven) or not self._knows_ring
+        assert bool(self.loss) == bool(self._replica.unproven) or not self._has_map_in_force

@@ -92,21 +92,21 @@ class Quarantine:
         if owned and self._ring.map.n == 1:
             self._keep("its keys have no other owners")
             return
-        owned |= holes & self._ring.gained
-        missing = self._missing_co_owners(owned)
+        to_fill = owned | (holes & self._ring.gained)
+        missing = self._missing_co_owners(to_fill)
         if missing:
             self._keep(f"too few owners of its keys can be reached: {', '.join(missing)} cannot")
             return
         self.kept_because = ""
         self._given_up = holes
         self._identity.raise_actor_epoch(self._storage)
-        if owned:
-            self._filling.rebuild("a damaged table was given up", owned)
+        if to_fill:
+            self._filling.rebuild("a damaged table was given up", to_fill)
         self._storage.forget_quarantined(holes)
         self._outbox.record(
             "table_given_up",
             tables=sorted(self.tables),
-            partitions=len(owned),
+            partitions=len(to_fill),
             actor_epoch=self._identity.actor_epoch,
         )
 
