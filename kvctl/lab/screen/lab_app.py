@@ -7,7 +7,6 @@ The pages are those of the dashboard. A key that kills a node or cuts the networ
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from threading import Event
 from typing import ClassVar
@@ -22,6 +21,7 @@ from kvctl.dashboard.tui.pages.page import Page
 from kvctl.dashboard.tui.widgets.glyphs import BAD, DIM, OK
 from kvctl.dashboard.tui.widgets.story_pane import Story
 from kvctl.dashboard.view.picture.observation import Observation
+from kvctl.lab.screen.idle_work import IdleWork
 from kvctl.lab.screen.lab_lookups import LabLookups
 from kvctl.lab.screen.lab_page import LabPage
 from kvctl.lab.screen.lab_view import LabFeed
@@ -30,9 +30,6 @@ from kvctl.lab.steps.grammar import STEPS
 from kvctl.lab.steps.run import Run
 from kvctl_node.errors import StoreError
 
-PREPARE_INTERVAL_S = 0.05
-PREPARED_AT_ONCE = 10
-"""So many steps take a few milliseconds."""
 SAVE = ("save FILE", "Write the run as a text file.")
 
 
@@ -52,6 +49,7 @@ class LabApp(KvctlApp):
         self, lab: Run, *, ascii: bool = False, paints_per_s: int = 3, story: Story | None = None
     ) -> None:
         self.lab = lab
+        self._idle_work = IdleWork(lab)
         self._lab_feed = LabFeed(lab)
         self._lab_lookups = LabLookups(lab)
         super().__init__(
@@ -67,7 +65,7 @@ class LabApp(KvctlApp):
 
     def on_mount(self) -> None:
         """Use the time in which nobody does anything; Textual also calls the base class."""
-        self.set_interval(PREPARE_INTERVAL_S, partial(self.lab.prepare, PREPARED_AT_ONCE))
+        self.run_worker(self._idle_work.run())
         self.call_after_refresh(self.is_open.set)
 
     def page_class(self, name: str) -> type[Page]:
@@ -98,6 +96,7 @@ class LabApp(KvctlApp):
             self.action_type_step(f"{event.line} ")
 
     def _show_now(self, said: str, style: str) -> None:
+        self._idle_work.on_step()
         self._lab_feed.renew()
         for page in self.query(Page):
             page.revision += 1
@@ -117,6 +116,7 @@ class LabApp(KvctlApp):
                 return
             line = self.lab.lines[-1]
             self.lab.back()
+            self._idle_work.on_step()
             self._lab_lookups.begin_again()
             for page in self.query(LogsPage):
                 page.forget()

@@ -29,6 +29,7 @@ from kvctl.lab.steps.run import Run
 STEPS_SHOWN = 30
 NEXT_SHOWN = 3
 KEYS_SHOWN = 50
+MESSAGES_SHOWN = 200
 COLUMNS = (Column("WAY", 7), Column("KIND", 9), Column("KEY", 8), Column("CARRIES", 12, most=REST))
 """Of the messages."""
 ABSENT = "-"
@@ -121,15 +122,21 @@ class LabPage(Page):
 
     def _paint_messages(self, scene: Scene) -> None:
         air = self._run.cluster.air
-        self._flights = {air.name_of(flight): flight for flight in air.flights}
-        rows = []
-        for name, flight in self._flights.items():
+        rows: list[Row] = []
+        self._flights = {}
+        for name, flight in air.named():
             told = flight.told
             style = WARN if flight.step == len(self._run.taken) else ""
             way = f"{flight.sender}>{flight.receiver}"
             cells = (way, told.kind.word, told.key, told.text)
-            if scene.matches(*cells):
-                rows.append(Row(name, tuple(Cell(cell, style) for cell in cells)))
+            if not scene.matches(*cells):
+                continue
+            if len(rows) == MESSAGES_SHOWN:
+                more = ("...", "", "", f"{len(air.flights):,} in all: / finds others")
+                rows.append(Row("more", tuple(Cell(cell, DIM) for cell in more)))
+                break
+            self._flights[name] = flight
+            rows.append(Row(name, tuple(Cell(cell, style) for cell in cells)))
         self.table.show(COLUMNS, rows, scene.why_empty("nothing is under way"))
 
     def _paint_copies(self, scene: Scene) -> None:
@@ -147,10 +154,12 @@ class LabPage(Page):
 
     def action_on_message(self, verb: str) -> None:
         """Do this with the message under the cursor."""
-        if self.flight is None:
-            self.say("nothing is under way.", "p puts a key.")
-        else:
+        if self.flight is not None:
             self.post_message(self.Takes(self._step(verb)))
+        elif self._run.cluster.air.flights:
+            self.say("no message is under the cursor.")
+        else:
+            self.say("nothing is under way.", "p puts a key.")
 
     def action_delay(self) -> None:
         """Ask how much later the message under the cursor arrives."""

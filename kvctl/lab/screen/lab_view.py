@@ -7,6 +7,7 @@ whether it is watched or not.
 from __future__ import annotations
 
 import asyncio
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 
 from msgspec.structs import replace
@@ -21,7 +22,7 @@ from kvctl.dashboard.view.picture.observation import (
     OperationSeen,
     ProcessWord,
 )
-from kvctl.dashboard.view.picture.reduce import SERVED, reduce
+from kvctl.dashboard.view.picture.reduce import reduce
 from kvctl.dashboard.view.picture.state import (
     EVENTS_MAX,
     LOAD_MAX,
@@ -59,33 +60,38 @@ def view_of(run: Run) -> ClusterView:
     requests, replies = cluster.log.requests[-OPERATIONS_MAX:], cluster.log.replies
     answered = [one for one in requests if one.request.id in replies]
     operations = [_operation_seen(cluster, one, replies[one.request.id]) for one in answered]
-    nodes = {name: replace(node, load=load_of(cluster, name)) for name, node in view.nodes.items()}
+    loads = _loads_of(cluster)
+    nodes = {name: replace(node, load=loads[name]) for name, node in view.nodes.items()}
     return replace(
         view, events=tuple(told[-EVENTS_MAX:]), operations=tuple(operations), nodes=nodes
     )
 
 
-def load_of(cluster: SteppedCluster, name: str) -> tuple[LoadSample, ...]:
-    """What clients asked of a node in each of the last seconds."""
-    first = max(0, len(cluster.disturbed) - LOAD_MAX)
-    answers: dict[int, list[OperationSeen]] = {}
+def _loads_of(cluster: SteppedCluster) -> dict[str, tuple[LoadSample, ...]]:
+    """Node → what clients asked of it in each of the last seconds."""
+    seconds = range(len(cluster.disturbed))[-LOAD_MAX:]
+    took_ms: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
+    failed: Counter[tuple[str, int]] = Counter()
     for asked in reversed(cluster.log.requests):
         second = (asked.at_ms - WALL_START_MS) // 1000
-        if second < first:
+        if second < seconds.start:
             break
         answer = cluster.log.replies.get(asked.request.id)
-        if asked.node == name and answer is not None:
-            answers.setdefault(second, []).append(_operation_seen(cluster, asked, answer))
-    return tuple(
-        LoadSample(
+        if answer is not None:
+            took_ms[asked.node, second].append(answer.at_ms - asked.at_ms)
+            if isinstance(answer.reply, Failed):
+                failed[asked.node, second] += 1
+
+    def sample(name: str, second: int) -> LoadSample:
+        return LoadSample(
             at_ms=WALL_START_MS + 1000 * second,
-            operations_per_s=len(answers.get(second, ())),
-            took_ms=tuple(one.took_ms for one in answers.get(second, ())),
-            failed=sum(one.outcome not in SERVED for one in answers.get(second, ())),
+            operations_per_s=len(took_ms[name, second]),
+            took_ms=tuple(took_ms[name, second]),
+            failed=failed[name, second],
             is_disturbed=cluster.disturbed[second],
         )
-        for second in range(first, len(cluster.disturbed))
-    )
+
+    return {name: tuple(sample(name, one) for one in seconds) for name in cluster.config.names}
 
 
 def _operation_seen(

@@ -11,7 +11,9 @@ steps before it are added or left out.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 import msgspec
@@ -22,7 +24,7 @@ from kvctl_node.protocol.peer_messages import PeerMessage
 _LINK = re.compile(r"(?P<sender>[\w-]*)>(?P<receiver>[\w-]*)")
 
 
-class Flight(msgspec.Struct, eq=False, kw_only=True):
+class Flight(msgspec.Struct, eq=False, kw_only=True, dict=True):
     """A message under way."""
 
     sender: str
@@ -41,14 +43,14 @@ class Flight(msgspec.Struct, eq=False, kw_only=True):
         """As it is called in a sentence."""
         return f"the {self.told.kind.word} from {self.sender} to {self.receiver}"
 
-    @property
-    def words(self) -> tuple[str, ...]:
-        """The most that can be said to name it. A key is left out if it would read as another
-        word."""
+    @cached_property
+    def words(self) -> tuple[str, str]:
+        """The most that can be said to name it: its link and kind, and the same with its key. A key
+        is left out if it would read as another word."""
         told = self.told
-        words = (f"{self.sender}>{self.receiver}", told.kind.word)
+        without_key = f"{self.sender}>{self.receiver} {told.kind.word}"
         is_plain = told.key and not told.key.isdecimal() and not _LINK.fullmatch(told.key)
-        return (*words, told.key) if is_plain else words
+        return without_key, f"{without_key} {quoted(told.key)}" if is_plain else without_key
 
 
 class Choice(NamedTuple):
@@ -102,13 +104,19 @@ class Air:
             return fitting
         return fitting[choice.number - 1 : choice.number]
 
+    def named(self) -> Iterator[tuple[str, Flight]]:
+        """Each message, with the words that choose it and no other."""
+        fitting: Counter[str] = Counter()
+        for flight in self.flights:
+            without_key, name = flight.words
+            fitting[without_key] += 1
+            if name != without_key:
+                fitting[name] += 1
+            yield name if fitting[name] == 1 else f"{name} {fitting[name]}", flight
+
     def name_of(self, flight: Flight) -> str:
         """The words that choose this message and no other."""
-        words = flight.words
-        alike = self.chosen(words)
-        number = alike.index(flight) + 1
-        name = " ".join(quoted(word) for word in words)
-        return name if number == 1 else f"{name} {number}"
+        return next(name for name, one in self.named() if one is flight)
 
 
 def quoted(word: str) -> str:

@@ -290,7 +290,7 @@ def _fill(cluster: SteppedCluster, words: Words) -> None:
     count, key, value = [*words.said, "k$n", "v"][:3] if len(words.said) < 3 else words.said
     if not count.isdecimal() or not 0 < int(count) <= FILL_MAX:
         raise StepError(f"{count!r} is no number from 1 to {FILL_MAX}.")
-    cluster.fill(cluster.somebody(), int(count), key, value)
+    cluster.fill(int(count), key, value)
 
 
 def _bench(cluster: SteppedCluster, words: Words) -> None:
@@ -369,7 +369,9 @@ STEPS: Final[dict[str, StepKind]] = {
         ),
         StepKind(f"delay {_MESSAGE} TIME", "A message arrives by itself, later.", _delay),
         StepKind("settle [TIME]", "All messages arrive, with what follows in that time.", _settle),
-        StepKind("time [TIME]", "Time passes, by default until something happens.", _time),
+        StepKind(
+            "time [TIME]", "Time passes: by default until something happens, 6s at most.", _time
+        ),
         StepKind(
             "crash NODE [--before-answer] [--before-store]",
             "A node dies: now, or when it stores something.",

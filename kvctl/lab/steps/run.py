@@ -24,7 +24,8 @@ HERE = "here"
 """The line of a file at which it opens on the dashboard."""
 FOLLOWERS = 12
 """So many more clusters follow the run, each a step behind the one before. A step back uses one up.
-A cluster cannot be copied, so when none is left the whole run is repeated."""
+A cluster cannot be copied, because nodes wait inside generators. So when none is left, the whole
+run is repeated."""
 
 
 class Taken(NamedTuple):
@@ -107,8 +108,8 @@ class Run:
 
     def possible(self) -> list[str]:
         """Steps that can be taken now, besides those of clients and operators."""
-        cluster, air = self.cluster, self.cluster.air
-        names = [air.name_of(flight) for flight in air.flights]
+        cluster = self.cluster
+        names = [name for name, _ in cluster.air.named()]
         steps = [f"{verb} {name}" for verb in ("deliver", "drop", "duplicate") for name in names]
         for name in cluster.config.names:
             steps.append(f"{'restart' if cluster.hosts[name].node is None else 'crash'} {name}")
@@ -131,19 +132,17 @@ class Run:
             _apply(nearest, line)
         return nearest
 
-    def prepare(self, steps: int) -> None:
-        """Make the way back shorter, by repeating so many steps ahead of time."""
-        lines = self.lines
-        for place in range(min(FOLLOWERS, len(lines))):
+    def prepare(self, steps_back: int = FOLLOWERS) -> bool:
+        """Repeat one step ahead of time, for the next steps back. False: they are all prepared."""
+        for place in range(min(steps_back, len(self.taken))):
             if place == len(self._followers):
                 self._followers.append(self._begin())
-                return
+                return True
             follower = self._followers[place]
-            missing = lines[follower.steps : len(lines) - place - 1]
-            if missing:
-                for line in missing[:steps]:
-                    _apply(follower, line)
-                return
+            if follower.steps < len(self.taken) - place - 1:
+                _apply(follower, self.taken[follower.steps].line)
+                return True
+        return False
 
 
 def _apply(cluster: SteppedCluster, line: str) -> None:

@@ -25,7 +25,6 @@ def document_of(run: Run) -> LabDocument:
 
 def messages_of(run: Run) -> list[LabMessage]:
     """The messages under way."""
-    air = run.cluster.air
     return [
         LabMessage(
             flight.sender,
@@ -33,9 +32,9 @@ def messages_of(run: Run) -> list[LabMessage]:
             flight.told.kind.word,
             flight.told.key,
             flight.told.text,
-            air.name_of(flight),
+            name,
         )
-        for flight in air.flights
+        for name, flight in run.cluster.air.named()
     ]
 
 

@@ -42,8 +42,8 @@ from kvctl_node.requests.request import RequestCoordinator
 
 STEP_S = 0.002
 """How long a step takes."""
-WAIT_MAX_S = 60.0
-"""How far the clock goes to find something that happens."""
+WAIT_MAX_S = 6.0
+"""How far the clock goes to find something that happens: past the usual timeouts of a node."""
 SETTLE_ROUNDS_MAX = 1000
 FILL_S_MAX = 10.0
 AGREEING_S = 10.0
@@ -138,14 +138,18 @@ class SteppedCluster(WatchedCluster):
             self.network.keep = kept
         del self.journal[told:]
 
-    def fill(self, via: str, count: int, key: str, value: str) -> None:
+    def fill(self, count: int, key: str, value: str) -> None:
         """Store many keys, past the air. `$n` in keys and values counts from 1."""
         requests = [
             self.put_request(key.replace("$n", str(number)), value.replace("$n", str(number)))
             for number in range(1, count + 1)
         ]
+        by_door: dict[str, list[ClientPut]] = {}
+        for request in requests:
+            by_door.setdefault(self.door(request.key, ""), []).append(request)
         with self._past_the_air():
-            self.send(via, *requests)
+            for via, together in by_door.items():
+                self.send(via, *together)
             self.run_until(lambda: all(one.id in self.replies for one in requests), FILL_S_MAX)
         first, last = key.replace("$n", "1"), key.replace("$n", str(count))
         self.note("", f"the keys {first} to {last} are stored")
@@ -269,8 +273,10 @@ class SteppedCluster(WatchedCluster):
     def wait(self) -> None:
         """Let time pass until something happens."""
         began_s, told = self.time_s, len(self.journal)
-        self.run_until(lambda: len(self.journal) > told, WAIT_MAX_S)
+        happens = self.run_until(lambda: len(self.journal) > told, WAIT_MAX_S)
         passed = f"{format_duration(self.time_s - began_s)} pass"
+        if not happens:
+            passed += ", and nothing happens"
         self.journal.insert(told, Entry(EntryKind.HAPPENED, "", passed))
 
     # ------------------------------------------------------------ machines and links

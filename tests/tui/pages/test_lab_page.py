@@ -9,6 +9,7 @@ import pytest
 from textual.events import Key
 
 from kvctl.lab.screen.lab_app import LabApp
+from kvctl.lab.screen.lab_page import MESSAGES_SHOWN
 from kvctl.lab.screen.lab_view import LabFeed
 from kvctl.lab.steps.run import Run
 from tests.tui.dashboard_pilot import Dashboard, FakeCluster, quick
@@ -68,7 +69,7 @@ def test_keys_are_steps_on_every_page_and_can_be_taken_back() -> None:
 def test_a_key_that_is_held_repeats_the_run_once_for_all_steps_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(Run, "prepare", lambda *_: None)
+    monkeypatch.setattr(Run, "prepare", lambda *_, **__: False)
 
     async def scenario(lab: Dashboard, run: Run) -> None:
         for number in range(30):
@@ -81,6 +82,31 @@ def test_a_key_that_is_held_repeats_the_run_once_for_all_steps_back(
         await lab.settle()
         assert (len(run.taken), len(begun)) == (10, 1)
         assert "n3 stores cart = v9" in lab.text
+
+    in_lab(scenario)
+
+
+def test_the_first_step_back_after_opening_repeats_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    run = Run(None, ["put cart apples", "time 1s", "settle"])
+    LabApp(run)
+    repeated: list[str] = []
+    monkeypatch.setattr("kvctl.lab.steps.run._apply", lambda _, line: repeated.append(line))
+    run.back()
+    assert (run.cluster.steps, repeated) == (2, [])
+
+
+def test_of_many_messages_the_first_are_shown_and_the_filter_finds_the_others() -> None:
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        for number in range(MESSAGES_SHOWN):
+            run.take(f"put key{number} v --via n1")
+        lab.app.run_command("put last v --via n1")
+        await lab.press("end", "d")
+        assert f"{2 * MESSAGES_SHOWN + 2} in all" in lab.text
+        assert "no message is under the cursor" in lab.notice
+        await lab.press("slash")
+        await lab.type("last")
+        await lab.press("home", "d")
+        assert run.lines[-1] == "deliver n1>n2 put last"
 
     in_lab(scenario)
 

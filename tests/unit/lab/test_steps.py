@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 import sys
 from functools import partial
@@ -67,11 +68,11 @@ def test_two_clients_that_read_the_same_leave_siblings() -> None:
 
 
 @pytest.mark.parametrize("text", [CRASH, *map(example_text, EXAMPLES)])
-@pytest.mark.parametrize("prepared", [0, 2, 99])
+@pytest.mark.parametrize("prepared", [0, 5, 999])
 def test_steps_that_were_taken_back_can_be_taken_again(text: str, prepared: int) -> None:
     run = read_script(text).played()
     for _ in range(prepared):
-        run.prepare(prepared)
+        run.prepare()
     before = everything_of(run)
     run.back(len(run.lines) // 2)
     while run.forth():
@@ -108,6 +109,12 @@ def test_a_client_counts_what_fails_while_it_measures() -> None:
     assert "failed or were wrong" in run.take("bench").said
 
 
+def test_the_name_of_a_message_chooses_it_among_those_that_are_alike() -> None:
+    keys = ("cart", "7", "cart", "n1>n2", "put", "'a b'", "7")
+    air = Run(None, [f"put {key} v --via n1" for key in keys]).cluster.air
+    assert [air.chosen(shlex.split(name))[0] for name, _ in air.named()] == air.flights
+
+
 def test_a_run_is_the_text_that_it_was_read_from() -> None:
     run = read_script(CRASH).played()
     assert run.text == CRASH.partition("\n")[2]
@@ -133,6 +140,7 @@ def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> No
             ("put cart a --via n1 --with-next", "put tea b --via n1", "deliver n1>n2"),
             "n2 stores cart = a, stores tea = b, and tells n1 that it is stored.",
         ),
+        (("time",), "6s pass, and nothing happens."),
         (("cut n1 n2", "cut n1 n3", "heal f1"), "other links are still cut."),
         (("backup n1", "crash n1", "restore n1"), "n1 has its disk back as it was at its backup."),
         (
@@ -150,8 +158,8 @@ def test_what_clients_and_disks_do_is_a_step(steps: tuple[str, ...], last: str) 
 
 def test_steps_back_that_were_prepared_repeat_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Run(None, ["where cart"] * 50)
-    for _ in range(2 * FOLLOWERS):  # as the dashboard does while nothing happens
-        run.prepare(len(run.taken))
+    while run.prepare():  # as the dashboard does while nothing happens
+        pass
     repeated: list[str] = []
     monkeypatch.setattr("kvctl.lab.steps.run._apply", lambda _, line: repeated.append(line))
     for _ in range(FOLLOWERS):

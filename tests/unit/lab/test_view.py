@@ -26,4 +26,11 @@ def test_the_load_is_what_clients_asked_in_each_second_of_the_run() -> None:
     load = view_of(run).nodes["n1"].load
     assert load[0].operations_per_s == 0
     assert max(sample.operations_per_s for sample in load) > 10
+    assert not any(sample.failed for sample in load)
     assert [sample.is_disturbed for sample in load[-3:]] == [False, True, True]
+
+
+def test_a_request_that_fails_counts_at_the_node_that_was_asked() -> None:
+    run = Run(None, ["put cart a --via n2 --timeout 1s", "time 2s"])
+    nodes = view_of(run).nodes
+    assert [sum(one.failed for one in nodes[name].load) for name in ("n1", "n2")] == [0, 1]
