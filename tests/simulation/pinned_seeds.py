@@ -28,5 +28,6 @@ PINNED_IN_CENTERS: Final = {
     91000552: "a member that was never heard of stayed down although its ping had just come",
     60000128: "a node gave another one's write a second dot, and that node used the dot again",
     3137: "the oracle had a put with a context supersede what that context had not seen",
+    15000951: "the oracle thought that whoever has seen a dot also knows the id of its request",
 }
 """The same for `--dc`."""

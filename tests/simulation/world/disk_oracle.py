@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from kvctl.lab.memory_storage_engine import MemoryStorageEngine
 from kvctl_node.causality.causal_context import Dot
+from kvctl_node.causality.recent_requests import mentions
 from kvctl_node.causality.siblings import Sibling, StoredObject
 from kvctl_node.config.data_centers import majority
 from kvctl_node.ownership.ring.partition_map import Row
@@ -178,23 +179,24 @@ class DiskOracle:
                 self._present_since_s.pop(place.key, None)
             else:
                 self._present_since_s.setdefault(place.key, now_s)
-                self._note_holder(place.key, decoded(record.content), now_s)
+                self._note_holder(place.key, record, now_s)
         self._minted.clear()
         self._reaped.clear()
         self._judge_hints(records)
 
-    def _note_holder(self, key: bytes, stored: StoredObject, now_s: float) -> None:
+    def _note_holder(self, key: bytes, record: Record, now_s: float) -> None:
         oracle = self._oracle
         owners, history = self._world.owners_of(key), oracle.history(key)
-        alive = {one.dot for one in stored.siblings}
+        alive = {one.dot for one in decoded(record.content).siblings}
         for dot in history.known_with(alive):
             version = history.versions[dot]
-            if self._name in version.holders:
-                continue
             version.holders.add(self._name)
-            primaries = version.holders.intersection(owners)
-            if version.settled_s is None and oracle.quorums.are_known_to_all(primaries):
-                version.settled_s = now_s
+            if version.settled_s is not None or self._name in version.remembered_by:
+                continue
+            if mentions(record.recent, *version.write.request):
+                version.remembered_by.add(self._name)
+                if oracle.quorums.are_known_to_all(version.remembered_by.intersection(owners)):
+                    version.settled_s = now_s
 
     def _judge_repetition(self, history: KeyHistory, version: Version, now_s: float) -> None:
         """A request that every quorum knows to be applied must not be applied again."""

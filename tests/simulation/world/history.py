@@ -87,8 +87,10 @@ class Version:
     which are for their own holders to know."""
     holders: set[str] = field(default_factory=set)
     """Nodes on whose disks a copy that has seen the version was ever durable."""
+    remembered_by: set[str] = field(default_factory=set)
+    """Those that had the id of its request, too. A put with a context brings only the dot."""
     settled_s: float | None = None
-    """When so many primaries held it that every read quorum meets one of them."""
+    """When so many primaries had that id that every read quorum meets one of them."""
     durable: bool = False
     """The turn that made it was committed."""
     replaces: Dot | None = None

@@ -15,6 +15,7 @@ from kvctl_node.ownership.ring.key_hash import partition_of
 from kvctl_node.ownership.topology.cluster_map import ClusterMap
 from kvctl_node.ownership.topology.founding import founding_map
 from kvctl_node.ownership.topology.in_force import RingInForce
+from kvctl_node.protocol.admin_messages import NewMember
 from kvctl_node.protocol.client_messages import (
     ClientGet,
     ClientPut,
@@ -37,13 +38,14 @@ class JudgedHosts(VirtualHosts):
         """(hash of a map, key) → who owned it then."""
         self._maps: dict[str, ClusterMap] = {}
         self._founding = founding_map(config)
+        self._centers = {spec.name: spec.dc for spec in config.nodes}
         super().__init__(config, *more, **options)
 
     # ------------------------------------------------------------ who owns what
 
     def center_of(self, name: str) -> str:
-        """The data center of a node, "" where there is one."""
-        return next((spec.dc for spec in self.config.nodes if spec.name == name), "")
+        """The data center of a node, also of one that has left; "" where there is one."""
+        return self._centers.get(name, "")
 
     def owners_of(self, key: bytes) -> tuple[str, ...]:
         """Those who will own the key when what moves now has moved."""
@@ -144,6 +146,10 @@ class JudgedHosts(VirtualHosts):
             disk = DiskOracle(self.oracle, name, storage)
         disk.on_start()
         super().start(name)
+
+    def add_machine(self, name: str, dc: str = "") -> NewMember:
+        self._centers[name] = dc
+        return super().add_machine(name, dc)
 
     def wipe(self, name: str) -> None:
         super().wipe(name)
