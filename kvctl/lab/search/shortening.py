@@ -13,12 +13,15 @@ from typing import TypeVar
 
 from kvctl.experiments.check.checkers.fewest_parts import fewest
 from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.stepped_cluster import STEP_S
+from kvctl.output.text.durations import parse_duration
 from kvctl_node.errors import StoreError
 
 AnyRun = TypeVar("AnyRun", bound=Run)
 Reached = Callable[[AnyRun], bool]
 """Whether a run is where it should lead to."""
 _OPTION = re.compile(r"\s(?=--?[a-z])")
+_WAIT = re.compile(r"time (\S+)")
 SETTLE = "settle"
 STAYS = "--via"
 """Readers want to know which node is asked."""
@@ -48,11 +51,39 @@ def shorten(run: AnyRun, reached: Reached[AnyRun]) -> AnyRun:
     lines, before = run.lines, [""]
     while lines != before:
         before = lines
+        lines = _in_the_same_time(lines, suffices)
         lines = _settled(fewest(lines, suffices), suffices)
         lines = _with_fewest_options(lines, suffices)
     short = again(lines)
     assert short is not None, "the same steps lead to the same"
     return short
+
+
+def _in_the_same_time(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> list[str]:
+    """The fewest other steps, while time passes as before. A timer that has to run out would
+    otherwise keep all steps of that time."""
+
+    def only(kept: Sequence[int]) -> list[str]:
+        """The steps at these places, and a wait for each stretch of others."""
+        wanted, fewer = set(kept), []
+        for is_wanted, places in groupby(range(len(lines)), key=wanted.__contains__):
+            stretch = [lines[place] for place in places]
+            fewer += stretch if is_wanted else _wait_instead(stretch)
+        return fewer
+
+    others = [place for place, line in enumerate(lines) if not _WAIT.fullmatch(line)]
+    has_several_waits = len(lines) - len(others) > 1
+    if not (has_several_waits and suffices(only(others))):
+        return lines
+    return only(fewest(others, lambda kept: suffices(only(kept))))
+
+
+def _wait_instead(lines: Sequence[str]) -> list[str]:
+    """A step that takes as long as these together; none if that is too short to matter."""
+    waits = [wait[1] for wait in map(_WAIT.fullmatch, lines) if wait]
+    seconds = sum(parse_duration(wait, option="the time") for wait in waits)
+    milliseconds = round(1000 * (seconds + STEP_S * (len(lines) - 1)))
+    return [f"time {milliseconds}ms"] if milliseconds else []
 
 
 def _settled(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> list[str]:

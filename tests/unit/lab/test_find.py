@@ -73,3 +73,10 @@ def test_the_fewest_parts_are_those_that_are_needed() -> None:
 
     assert fewest(range(64), suffices) == [3, 40]
     assert len(asked) < 64
+
+
+def test_steps_that_only_let_a_timer_run_out_become_one_wait() -> None:
+    steps = ["pause n3", *["where cart", "time 100ms"] * 80]
+    claim = read_claim("down(n3)")
+    short = shorten(Run(None, steps), lambda run: claim.look(run.cluster).holds)
+    assert [line.split()[0] for line in short.lines] == ["pause", "time"]
