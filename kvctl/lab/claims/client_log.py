@@ -72,6 +72,10 @@ class ClientLog:
             if asked.id not in self.replies or self._has_failed(asked.id):
                 self.replies[asked.id] = LoggedReply(reply, self._next(), at_ms)
 
+    def last_of(self, client: str) -> LoggedRequest | None:
+        """What a client asked last."""
+        return next((one for one in reversed(self.requests) if one.client == client), None)
+
     def _has_failed(self, request_id: int) -> bool:
         answer = self.replies.get(request_id)
         return answer is not None and isinstance(answer.reply, Failed)

@@ -2,8 +2,9 @@
 
     cluster nodes=5 seed=7 r=1 w=1 mode=strict timing.gossip_interval_ms=500
 
-`nodes` and `seed` are numbers, `dc` has a letter for the data center of each node, as in `aaabbb`,
-and `n`, `r`, `w` and `mode` are the quorum. All else has the names of a configuration file.
+`nodes` and `seed` are numbers, and `n`, `r`, `w` and `mode` are the quorum. `dc` has a letter for
+the data center of each node, as in `aaabbb`, and `zones` one for its zone. All else has the names
+of a configuration file.
 """
 
 from __future__ import annotations
@@ -51,12 +52,13 @@ def read_settings(words: Iterable[str] = ()) -> Settings:
     words = tuple(words)
     given = read_pairs(words)
     seed = _number(given, "seed", 0)
-    centers = given.pop("dc", "")
-    count = _number(given, "nodes", len(centers) or NODES)
+    centers, zones = given.pop("dc", ""), given.pop("zones", "")
+    count = _number(given, "nodes", len(centers or zones) or NODES)
     document: dict[str, Any] = {**msgspec.json.decode(msgspec.json.encode(USUAL))}
     names = [f"n{number}" for number in range(1, count + 1)]
     document["nodes"] = [
-        {"name": name, "dc": centers[place : place + 1]} for place, name in enumerate(names)
+        {"name": name, "dc": centers[place : place + 1], "zone": zones[place : place + 1]}
+        for place, name in enumerate(names)
     ]
     document["quorum"] = _quorum(count, centers)
     if centers:

@@ -100,6 +100,9 @@ class SteppedCluster(WatchedCluster):
         """Hand a node the request of a client. One that waits shares its frame with the next."""
         op, said = "get", text_of(request.key)
         if isinstance(request, ClientPut):
+            request = replace(
+                request, client=self.writers.setdefault(client, len(self.writers) + 1)
+            )
             op = "del" if request.value is None else "put"
             said += "" if request.value is None else f" = {text_of(request.value)}"
         self.asked[request.id] = (client, request.key)
@@ -117,7 +120,7 @@ class SteppedCluster(WatchedCluster):
         Only a refusal is certain not to have been applied. After anything else it is another
         attempt, and nodes take care that it is not applied twice.
         """
-        asked = next((one for one in reversed(self.log.requests) if one.client == client), None)
+        asked = self.log.last_of(client)
         if asked is None:
             return None
         request, answer = asked.request, self.log.replies.get(asked.request.id)

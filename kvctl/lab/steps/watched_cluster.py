@@ -81,6 +81,8 @@ class WatchedCluster(VirtualCluster):
         """What links lose messages, and how many they have lost."""
         self.keys_asked: dict[bytes, None] = {}
         """The keys that clients spoke of, the last one last."""
+        self.writers: dict[str, int] = {}
+        """Client → the number by which nodes know it."""
         self.seen: dict[tuple[str, bytes], bytes] = {}
         """(client, key) → the token of the context that it got last."""
         self.waiting: dict[str, list[ClientPut | ClientGet]] = {}

@@ -115,6 +115,11 @@ def test_the_name_of_a_message_chooses_it_among_those_that_are_alike() -> None:
     assert [air.chosen(shlex.split(name))[0] for name, _ in air.named()] == air.flights
 
 
+def test_the_first_line_puts_nodes_into_zones() -> None:
+    ring = Run(read_settings(["zones=aabb", "n=2"])).cluster.ring
+    assert all(len({"n1", "n2"}.intersection(owners)) == 1 for owners in ring.owners)
+
+
 def test_a_run_is_the_text_that_it_was_read_from() -> None:
     run = read_script(CRASH).played()
     assert run.text == CRASH.partition("\n")[2]
@@ -154,6 +159,16 @@ def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> No
 )
 def test_what_clients_and_disks_do_is_a_step(steps: tuple[str, ...], last: str) -> None:
     assert last in said(*steps)[-1]
+
+
+def test_what_other_clients_write_does_not_hide_a_retry() -> None:
+    """Nodes remember the last few requests of each client."""
+    run = Run(None, ["pause n1", "put cart a --as ann --via n1"])
+    for name in ("ben", "cid", "dan"):
+        run.take(f"put cart {name} --as {name} --via n2")
+        run.take("settle")
+    run.take("retry --as ann --via n2")
+    assert "answers ann: stored by" in run.take("settle").said
 
 
 def test_steps_back_that_were_prepared_repeat_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
