@@ -5,6 +5,6 @@
 
 1. `recorded_run`: the run again, noting what reaches the nodes, and when.
 2. `judged_run`: a run of the lab under the eyes of the same oracle.
-3. `opening`: takes the same steps in the lab, as far as they have a word there, and leaves out
-   whatever is not needed.
+3. `replay`: takes the same steps in the lab, as far as they have a word there.
+4. `opening`: tries that until the same promise is broken, and leaves out whatever is not needed.
 """

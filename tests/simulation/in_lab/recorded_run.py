@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+from collections import defaultdict
 from typing import NamedTuple
 
-from kvctl.lab.steps.message_words import KINDS, MessageReader
-from kvctl.lab.steps.watched_cluster import PASSING
+from kvctl.lab.steps.message_words import GOSSIP, KINDS, MAP, MessageReader
 from kvctl.lab.virtual_hosts import Host
 from kvctl_node.protocol.peer_messages import PeerMessage
 from tests.simulation.options import Options
@@ -22,15 +21,23 @@ class Kind(NamedTuple):
     key: str
 
 
+class Fate(NamedTuple):
+    """What became of a message."""
+
+    carries: str
+    sent_s: float
+    arrivals_s: list[float]
+    """When it arrived: never, once, or more than once."""
+
+
 class RecordedRun(Simulation):
     """Plays as the simulation does, and listens."""
 
     def __init__(self, options: Options) -> None:
-        self.fates: defaultdict[Kind, deque[list[float]]] = defaultdict(deque)
-        """After how many seconds each message arrived: never, once, or more than once."""
+        self.fates: defaultdict[Kind, list[Fate]] = defaultdict(list)
         self._reader = MessageReader()
-        self._last: dict[tuple[str, int], tuple[PeerMessage, float, list[float]]] = {}
-        """(receiver, `id` of a message) → itself, when it was sent, and its fate."""
+        self._last: dict[tuple[str, int], tuple[PeerMessage, Fate]] = {}
+        """(receiver, `id` of a message) → itself, and its fate."""
         super().__init__(options)
         self.network.witness = self._on_message
         for host in self.hosts.values():
@@ -43,14 +50,14 @@ class RecordedRun(Simulation):
     def _on_message(
         self, sender: str, receiver: str, message: PeerMessage, arrives_s: float | None
     ) -> None:
-        if KINDS[type(message)].group in PASSING:
+        if KINDS[type(message)].group in (GOSSIP, MAP):
             return
         now_s = self.time.time_s
-        known, sent_s, fate = self._last.get((receiver, id(message)), (None, 0.0, []))
-        if known is not message or sent_s != now_s:
+        known, fate = self._last.get((receiver, id(message)), (None, None))
+        if fate is None or known is not message or fate.sent_s != now_s:
             told = self._reader.read(sender, receiver, message)
-            fate = []
+            fate = Fate(told.text, now_s, [])
             self.fates[Kind(sender, receiver, told.kind.word, told.key)].append(fate)
-            self._last[receiver, id(message)] = message, now_s, fate
+            self._last[receiver, id(message)] = message, fate
         if arrives_s is not None:
-            fate.append(arrives_s - now_s)
+            fate.arrivals_s.append(arrives_s)

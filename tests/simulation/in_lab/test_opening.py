@@ -5,11 +5,13 @@ from __future__ import annotations
 import pytest
 
 from kvctl.lab.steps.script import read_script
+from kvctl.lab.steps.settings import read_settings
 from kvctl_node.errors import StoreError
 from tests.simulation import broken_variants as variants
 from tests.simulation.in_lab.judged_run import JudgedRun
-from tests.simulation.in_lab.opening import open_failure, replay, settings_of
+from tests.simulation.in_lab.opening import open_failure, settings_of
 from tests.simulation.in_lab.recorded_run import RecordedRun
+from tests.simulation.in_lab.replay import Attempt, replay
 from tests.simulation.options import Fault, draw_options
 from tests.simulation.seeds import run_seed
 from tests.simulation.test_broken_variants import CASES, Case, three_nodes
@@ -22,6 +24,7 @@ SHOWN = (
     variants.blocking_read_trusts_r_answers,
     variants.damaged_copy_counts_as_absence,
     variants.restored_backup_is_taken_for_a_crash,
+    variants.replacement_supersedes_for_good,
 )
 """Planted bugs that need different steps."""
 
@@ -61,12 +64,17 @@ def test_a_run_ends_with_the_first_promise_that_it_breaks(monkeypatch: pytest.Mo
         run.take("time 1s")
 
 
+def test_a_cluster_that_is_not_healed_need_not_converge() -> None:
+    settings = read_settings(["repair.compare_interval_ms=30000"])
+    assert JudgedRun(settings, ["crash n1", "put k a", "settle 60s"]).violation is None
+
+
 def test_a_run_in_which_all_is_well_breaks_nothing_in_the_lab_either() -> None:
     options = three_nodes(draw_options(2), faults={Fault.KILL: 2, Fault.PARTITION: 1})
     recording = RecordedRun(options)
     recording.play()
     assert recording.violation is None
-    replayed = replay(settings_of(options), recording)
+    replayed = replay(settings_of(options), recording, Attempt())
     assert replayed.violation is None
     asked = sum(line.startswith(("put", "get", "del", "retry")) for line in replayed.lines)
     assert asked > sum(bool(deed.key) for deed in recording.deeds) / 2

@@ -5,7 +5,7 @@ People read them beside a violation, and the lab repeats them (`in_lab`).
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from typing import Any, NamedTuple
 
 from kvctl.lab.memory_storage_engine import DiskImage
@@ -20,9 +20,6 @@ from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientRequ
 from tests.simulation.world.judged_hosts import JudgedHosts
 
 JUST_BEFORE_S = 1e-6
-SLOWER = 5
-"""The simulation has the usual clocks of a cluster, five times as fast. In the lab they are as
-usual, so there is room for the time that each step takes."""
 
 
 class Deed(NamedTuple):
@@ -61,9 +58,9 @@ class NotedHosts(JudgedHosts):
         self._frames += 1
         for request in requests if self.hosts[via].node is not None else ():
             if isinstance(request, ClientPut | ClientGet):
-                left_ms = max(0, request.deadline_ms - self.now_of(self.hosts[via]).wall_ms)
+                left_ms = max(1, request.deadline_ms - self.now_of(self.hosts[via]).wall_ms)
                 who = f"--via {via} --as {self.who_asked(request.id)}"
-                line = f"{self._step_of(request)} {who} --timeout {SLOWER * left_ms}ms"
+                line = f"{self._step_of(request)} {who} --timeout {left_ms}ms"
                 self.note(line, key=request.key.decode())
         super().send(via, *requests)
 
@@ -97,12 +94,12 @@ class NotedHosts(JudgedHosts):
         self.network.cut.clear()
         self.network.cut.update(links)
 
-    def on_change(self, joining: Iterable[NewMember], leaving: Iterable[str]) -> None:
-        """The members are asked to change."""
-        for one in joining:
+    def on_change(self, joining: Collection[NewMember], leaving: Collection[str]) -> None:
+        """The members are asked to change, by one node or by one for another."""
+        for name in leaving:
+            self.note(f"{'replace' if joining else 'remove'} {name}")
+        for one in () if leaving else joining:
             self.note(f"add {one.name}" + (f" --dc {one.center}" if one.center else ""))
-        for name in sorted(leaving):
-            self.note(f"remove {name}")
 
     def start(self, name: str) -> None:
         boots = self.hosts[name].boots
