@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kvctl.client import Client, connect
 from kvctl.cluster.autoscale.state import AutoscaleDocument
@@ -54,6 +54,9 @@ from kvctl.output.documents.settings import QuorumChange
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.link_fault import LinkFault
+
+if TYPE_CHECKING:
+    from kvctl.experiments.check.verdict import Verdict
 
 REMEMBERED = 40
 """How many of its last requests a client keeps, for whoever looks into a failure."""
@@ -418,6 +421,29 @@ class Cluster:
     def wait(self, condition: str, *, timeout_s: float = 30.0) -> float:
         """Wait for what `kvctl wait` waits for; the seconds it took. Raises `WaitTimeoutError`."""
         return wait_for(self.directory, self.config, condition, timeout_s=timeout_s)
+
+    def check(
+        self,
+        workload: str = "register",
+        *,
+        faults: str = "none",
+        time: str = "10s",
+        seed: int = 0,
+        demand: str = "",
+        out: Path | str | None = None,
+    ) -> Verdict:
+        """Let clients work while things break, and judge what they saw, as `kvctl check -c` does.
+
+        A broken promise is a verdict, not an error. Files are kept only in `out`. Raises
+        `InvalidRequestError`, and `KvctlError` if a node is stopped or `out` cannot be written.
+        """
+        # A check acts through this class, and nobody else needs its checkers.
+        from kvctl.experiments.check.run.from_python import verdict_on  # noqa: PLC0415
+
+        folder = None if out is None else Path(out)
+        return verdict_on(
+            self, workload, faults=faults, time=time, seed=seed, demand=demand, out=folder
+        )
 
     def running_pids(self) -> dict[str, int]:
         """Node → pid of those that have a process, paused ones included."""

@@ -61,6 +61,13 @@ OUTSIDE_FOR_KVCTL = (
     "kvctl_node.storage.formats",  # bring the disks of stopped nodes to the present data format
     "kvctl_node.storage.past_identity",  # reads what a stopped node's disk says of its past
 )
+OFFERED_LATE = {
+    "kvctl.cluster.cluster": {
+        "kvctl.experiments.check.run.from_python",
+        "kvctl.experiments.check.verdict",
+    }
+}
+"""The one way upward: a check acts through `Cluster`, and `Cluster.check` offers it."""
 NODE_ROOMS = (
     "__main__",
     "node_process",
@@ -150,6 +157,7 @@ def type_imports(package: str) -> dict[str, set[str]]:
             elif isinstance(node, ast.Import):
                 imported[name].update(alias.name for alias in node.names)
         imported[name] &= known.keys()
+        imported[name] -= OFFERED_LATE.get(name, set())
     return imported
 
 

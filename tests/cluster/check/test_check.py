@@ -16,6 +16,7 @@ from kvctl.check import Result, Verdict
 from kvctl.cluster.cluster import Cluster
 from kvctl.experiments.check.run.fault_schedule import DiskHarm, FaultKind, PlannedFault
 from kvctl.experiments.check.targets.cluster_faults import course_of
+from kvctl_node.errors import InvalidRequestError
 from tests.cluster.command_process import start_kvctl
 
 TIMEOUT_S = 120
@@ -79,6 +80,14 @@ def test_a_running_cluster_is_checked_with_c_and_left_running(three_nodes: Clust
     verdict, code = verdict_of(three_nodes.home, "counter", *options)
     assert (verdict["verdict"], verdict["faults"], code) == ("valid", [], 0)
     assert three_nodes.status().healthy
+
+
+def test_a_program_checks_its_cluster_by_a_method(three_nodes: Cluster, tmp_path: Path) -> None:
+    verdict = three_nodes.check("set", time="300ms", out=str(tmp_path / "run"))
+    assert verdict.result is Result.VALID
+    assert (tmp_path / "run" / "history.jsonl").stat().st_size > 0
+    with pytest.raises(InvalidRequestError, match="there is no fault 'fire'"):
+        three_nodes.check(faults="fire")
 
 
 def test_a_node_whose_disk_forgot_its_last_writes_has_them_again(three_nodes: Cluster) -> None:

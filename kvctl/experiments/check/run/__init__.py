@@ -8,6 +8,6 @@ Read in this order:
 * `trial`: a whole run, from the first operation to the last read. Each is recorded when it begins
   and when it ends.
 * `directory`: the files of a run.
-* `checked_run`: a target, a trial, a verdict: what `kvctl check` and the pytest fixture call. It
-  counts violations while the run goes on.
+* `checked_run`: a target, a trial, a verdict: what `kvctl check` calls. It counts violations while
+  the run goes on. `from_python`: the same for `Cluster.check` and the pytest fixture.
 """
