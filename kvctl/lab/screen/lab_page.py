@@ -132,7 +132,7 @@ class LabPage(Page):
             if not scene.matches(*cells):
                 continue
             if len(rows) == MESSAGES_SHOWN:
-                more = ("...", "", "", f"{len(air.flights):,} in all: / finds others")
+                more = ("...", f"{len(air.flights):,}", "in all", "/ finds more")
                 rows.append(Row("more", tuple(Cell(cell, DIM) for cell in more)))
                 break
             self._flights[name] = flight

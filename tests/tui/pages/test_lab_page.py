@@ -101,7 +101,7 @@ def test_of_many_messages_the_first_are_shown_and_the_filter_finds_the_others() 
             run.take(f"put key{number} v --via n1")
         lab.app.run_command("put last v --via n1")
         await lab.press("end", "d")
-        assert f"{2 * MESSAGES_SHOWN + 2} in all" in lab.text
+        assert f"{2 * MESSAGES_SHOWN + 2} in all" in " ".join(lab.text.split())
         assert "no message is under the cursor" in lab.notice
         await lab.press("slash")
         await lab.type("last")
