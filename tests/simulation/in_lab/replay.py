@@ -26,6 +26,7 @@ LAG_S = 0.004
 SETTLED_S = 5.0
 """In this time a healed cluster settles, as a rule."""
 IDLE_S = 1.0
+BEHIND_S_MAX = 1.0
 SPREAD = 0.5
 SOON_S = 0.0002
 """When a message arrives that the recording does not have."""
@@ -101,7 +102,7 @@ class _Replay:
         air = self._cluster.air
         while True:
             yield from self._meet()
-            if not self._planned or self._planned[0][0] > self._ends_s:
+            if not self._planned or self._planned[0][0] > self._ends_s or self._is_swamped():
                 break
             at_s, _, line, flight = heapq.heappop(self._planned)
             self._now_s = max(self._now_s, at_s)
@@ -119,6 +120,11 @@ class _Replay:
         _, words = read_step(line)
         has_seen = (words.options["as"], words.said[0].encode()) in self._cluster.seen
         return line if has_seen else line.replace(" --context ", " --blind ")
+
+    def _is_swamped(self) -> bool:
+        """Whether nodes ping faster than steps can deliver it: then the lab never catches up."""
+        behind_s = self._cluster.time_s - self._later_s - self._now_s
+        return self._attempt.holds_pings and behind_s > BEHIND_S_MAX
 
     def _settle(self) -> Iterator[str]:
         """Heal all, and wait. A node that was to crash may still do so meanwhile."""
