@@ -115,6 +115,11 @@ def test_the_name_of_a_message_chooses_it_among_those_that_are_alike() -> None:
     assert [air.chosen(shlex.split(name))[0] for name, _ in air.named()] == air.flights
 
 
+def test_answers_of_all_data_centers_add_up() -> None:
+    last = said("put cart a --via n1 -w each", "settle", settings="dc=aabb")[-1]
+    assert "has 4 of 4 answers needed" in last
+
+
 def test_the_first_line_puts_nodes_into_zones() -> None:
     ring = Run(read_settings(["zones=aabb", "n=2"])).cluster.ring
     assert all(len({"n1", "n2"}.intersection(owners)) == 1 for owners in ring.owners)
