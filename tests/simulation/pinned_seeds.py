@@ -29,5 +29,6 @@ PINNED_IN_CENTERS: Final = {
     60000128: "a node gave another one's write a second dot, and that node used the dot again",
     3137: "the oracle had a put with a context supersede what that context had not seen",
     15000951: "the oracle thought that whoever has seen a dot also knows the id of its request",
+    15002709: "the epilogue expected five slow messages to fit into the time of four",
 }
 """The same for `--dc`."""

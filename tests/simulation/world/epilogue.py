@@ -37,6 +37,9 @@ if TYPE_CHECKING:
 ASK_TIMEOUT_S = 2.0
 REAPED_S_MAX = 60.0
 READ_ATTEMPTS = 5
+HOPS_MAX = 8
+"""So many messages, one after the other, fit into the time that a coordinator has. A put that reads
+first, and is passed on in another data center, needs five."""
 
 
 class Epilogue:
@@ -52,6 +55,9 @@ class Epilogue:
     def play(self) -> None:
         """Raises `Violation`."""
         simulation = self._simulation
+        least_s, most_s = simulation.network.latency_s
+        hop_s = simulation.options.timing.replica_timeout_ms / 1000 / HOPS_MAX
+        simulation.network.latency_s = least_s, min(most_s, hop_s)
         keys = sorted(simulation.oracle.keys)
         simulation.oracle.owners_only = simulation.oracle.is_calm = True
         for key in keys:
