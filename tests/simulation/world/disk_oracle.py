@@ -6,9 +6,11 @@ committed; what a crash takes back was never there.
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from kvctl.lab.memory_storage_engine import MemoryStorageEngine
 from kvctl_node.causality.causal_context import Dot
-from kvctl_node.causality.recent_requests import mentions
+from kvctl_node.causality.recent_requests import decode_recent
 from kvctl_node.causality.siblings import Sibling, StoredObject
 from kvctl_node.config.data_centers import majority
 from kvctl_node.ownership.ring.partition_map import Row
@@ -19,6 +21,8 @@ from tests.contexts import includes
 from tests.simulation.world.history import KeyHistory, Version
 from tests.simulation.world.oracle import Oracle, decoded, text_of
 from tests.simulation.world.violation import Violation
+
+remembered = lru_cache(maxsize=1 << 10)(decode_recent)
 
 
 class DiskOracle:
@@ -193,7 +197,7 @@ class DiskOracle:
             version.holders.add(self._name)
             if version.settled_s is not None or self._name in version.remembered_by:
                 continue
-            if mentions(record.recent, *version.write.request):
+            if remembered(record.recent).find(*version.write.request) is not None:
                 version.remembered_by.add(self._name)
                 if oracle.quorums.are_known_to_all(version.remembered_by.intersection(owners)):
                     version.settled_s = now_s
