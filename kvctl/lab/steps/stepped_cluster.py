@@ -28,7 +28,7 @@ from kvctl.lab.virtual_hosts import DeathStep, Queue
 from kvctl.output.text.durations import format_duration
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, NoArguments
-from kvctl_node.protocol.client_messages import ClientGet, ClientPut
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutDone
 from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.protocol.peer_frames import decode_peer_frame
 from kvctl_node.protocol.peer_messages import (
@@ -155,7 +155,11 @@ class SteppedCluster(WatchedCluster):
                 self.send(via, *together)
             self.run_until(lambda: all(one.id in self.replies for one in requests), FILL_S_MAX)
         first, last = key.replace("$n", "1"), key.replace("$n", str(count))
-        self.note("", f"the keys {first} to {last} are stored")
+        stored = sum(isinstance(self.replies.get(one.id), PutDone) for one in requests)
+        if stored == count:
+            self.note("", f"the keys {first} to {last} are stored")
+        else:
+            self.note("", f"of the keys {first} to {last}, {stored} are acknowledged")
 
     def bench(self, options: WorkloadOptions) -> None:
         """Let a client write and read, and check every answer, past the air."""

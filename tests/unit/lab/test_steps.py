@@ -150,6 +150,7 @@ def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> No
             ("put cart a --via n1 --with-next", "put tea b --via n1", "deliver n1>n2"),
             "n2 stores cart = a, stores tea = b, and tells n1 that it is stored.",
         ),
+        (("crash n2", "crash n3", "fill 5"), "of the keys k1 to k5, 0 are acknowledged."),
         (("time",), "6s pass, and nothing happens."),
         (("cut n1 n2", "cut n1 n3", "heal f1"), "other links are still cut."),
         (("backup n1", "crash n1", "restore n1"), "n1 has its disk back as it was at its backup."),
