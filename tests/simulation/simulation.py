@@ -60,7 +60,7 @@ class Simulation(NotedHosts):
         for host in self.hosts.values():
             host.monotonic_ahead_s = rng.uniform(0, 1000)
             if self.options.skewed:
-                host.wall_ahead_ms = rng.randint(-skew_ms, skew_ms)
+                self.set_clock(host.name, rng.randint(-skew_ms, skew_ms))
 
     @property
     def fingerprint(self) -> int:

@@ -18,7 +18,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kvctl.cluster.faults.fault_links import described_links, partition_links
-from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing
+from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing, reweighing
 from kvctl.cluster.node_names import nodes_by_center, nodes_meant
 from kvctl.errors import RefutedError
 from kvctl.experiments.bench.workload import WorkloadOptions
@@ -29,7 +29,7 @@ from kvctl.lab.steps.settings import CLUSTER, read_pairs
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.lab.steps.usage import StepError, Words, read_words
 from kvctl.lab.virtual_hosts import DeathStep
-from kvctl.output.text.durations import parse_duration
+from kvctl.output.text.durations import format_duration, parse_duration
 from kvctl_node.causality.siblings import is_deleted
 from kvctl_node.config import QuorumConfig, QuorumMode
 from kvctl_node.config.unknown_names import did_you_mean
@@ -203,6 +203,22 @@ def _disk(cluster: SteppedCluster, words: Words) -> None:
     cluster.note(name, "has a full disk, and takes no writes" if is_full else "has room again")
 
 
+def _clock(cluster: SteppedCluster, words: Words) -> None:
+    name, *offset = words.said
+    seconds = _seconds(offset[0]) if offset else 0.0
+    way, sign = ("behind", -1) if "behind" in words.options else ("ahead", 1)
+    cluster.hosts[cluster.existing(name)].wall_ahead_ms = sign * round(seconds * 1000)
+    how = f"{format_duration(seconds)} {way}" if offset else "right"
+    cluster.note(name, f"has a clock that is {how}")
+
+
+def _slow(cluster: SteppedCluster, words: Words) -> None:
+    name, *turn = words.said
+    seconds = cluster.hosts[cluster.existing(name)].turn_s = _seconds(turn[0]) if turn else 0.0
+    told = f"looks at what arrives only every {format_duration(seconds)}"
+    cluster.note(name, told if turn else "is quick again")
+
+
 def _cut(cluster: SteppedCluster, words: Words) -> None:
     names, centers = list(cluster.hosts), nodes_by_center(cluster.config)
     if any(">" in word for word in words.said):
@@ -329,6 +345,14 @@ def _replace(cluster: SteppedCluster, words: Words) -> None:
     _change(cluster, words, replacing(cluster.config, words.said[0], gives_up=gives_up))
 
 
+def _capacity(cluster: SteppedCluster, words: Words) -> None:
+    try:
+        capacities = {name: float(text) for name, text in read_pairs(words.said).items()}
+    except ValueError as error:
+        raise StepError("a capacity is a number.", hint="such as n1=2.") from error
+    _change(cluster, words, reweighing(cluster.config, capacities))
+
+
 def _change(cluster: SteppedCluster, words: Words, wanted: WantedChange) -> None:
     cluster.somebody()
     if "plan" not in words.options:
@@ -395,6 +419,10 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind("damage NODE KEY", "A copy on a disk cannot be read any more.", _damage),
         StepKind("disk NODE full|free", "A disk takes no writes, or has room again.", _disk),
         StepKind(
+            "clock NODE [TIME] [--behind]", "A clock is so far ahead or behind, or right.", _clock
+        ),
+        StepKind("slow NODE [TIME]", "Each turn of a node takes so long, or no time.", _slow),
+        StepKind(
             "cut NODE,... [--kind KIND]",
             "Links lose all, or all of a kind: `cut n1,n2 n3`, `cut n1>n3`.",
             _cut,
@@ -436,6 +464,12 @@ STEPS: Final[dict[str, StepKind]] = {
         ),
         StepKind(
             "replace NODE [--lost] [--plan]", "A new node takes the place of another.", _replace
+        ),
+        StepKind("capacity NODE=NUMBER... [--plan]", "Nodes own more, or less.", _capacity),
+        StepKind(
+            "cancel",
+            "The change of the members that is under way is taken back.",
+            lambda cluster, _: cluster.cancel_change(),
         ),
     )
 }

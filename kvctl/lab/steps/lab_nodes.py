@@ -11,6 +11,7 @@ import msgspec
 
 from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.lab.steps.watched_cluster import WatchedCluster
+from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import FAULTS, FaultsAnswer
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed
 from kvctl_node.protocol.status import NodeSnapshot
@@ -33,14 +34,15 @@ class LabConnections:
         """Faults are no matter of a node's core, and here they are the network's."""
         if request.command == FAULTS.name:
             return AdminDone(0, msgspec.to_builtins(FaultsAnswer(self._cluster.faults_at(name))))
-        return self._cluster.node(name).admin.run(request, self._cluster.now)
+        return self._cluster.node(name).admin.run(request, self._now_at(name))
 
     def ask_status(self, names: Iterable[str], *, timeout_s: float) -> dict[str, NodeSnapshot]:
         """What those that run say of themselves."""
-        now = self._cluster.now
-        return {
-            name: self._cluster.node(name).snapshot(now) for name in names if name in self._awake
-        }
+        awake = [name for name in names if name in self._awake]
+        return {name: self._cluster.node(name).snapshot(self._now_at(name)) for name in awake}
+
+    def _now_at(self, name: str) -> Instant:
+        return self._cluster.now_of(self._cluster.hosts[name])
 
     @property
     def _awake(self) -> list[str]:

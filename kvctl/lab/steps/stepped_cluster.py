@@ -26,8 +26,9 @@ from kvctl.lab.steps.watched_cluster import WatchedCluster
 from kvctl.lab.virtual_client import VirtualClient
 from kvctl.lab.virtual_hosts import DeathStep, Queue
 from kvctl.output.text.durations import format_duration
+from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError
-from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, NoArguments
+from kvctl_node.protocol.admin_messages import CANCEL, CHANGE, CHANGES, LOST, NoArguments
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutDone
 from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.protocol.peer_frames import decode_peer_frame
@@ -57,6 +58,8 @@ class SteppedCluster(WatchedCluster):
     """The steps as methods. What they change is written to the journal."""
 
     _cuts = 0
+    _before_change: tuple[NodeSpec, ...] = ()
+    """The nodes as they were before the last change of the members."""
 
     # ------------------------------------------------------------ who is there
 
@@ -345,18 +348,32 @@ class SteppedCluster(WatchedCluster):
         )
 
     def change(self, wanted: WantedChange) -> None:
-        """Start new machines, and let members hand over what they have and leave.
+        """Start new machines, let members hand over what they have and leave, or own more or less.
 
         Raises what the members refuse with.
         """
         self.plan(wanted)
+        self._before_change = self.config.nodes
         via = self._stays(wanted)
         if wanted.gives_up:
             self._give_up(via, wanted.leaving)
         new = [self.add_machine(one.name, one.dc) for one in wanted.joining]
-        self.change_members(via, add=new, remove=wanted.leaving)
+        self.change_members(via, add=new, remove=wanted.leaving, capacities=wanted.capacities)
+        nodes = tuple(
+            replace(one, capacity=wanted.capacities.get(one.name, one.capacity))
+            for one in self.config.nodes
+        )
+        self.config = replace(self.config, nodes=nodes)
         if wanted.leaving:
             self._part_from(wanted.leaving)
+
+    def cancel_change(self) -> None:
+        """Take back the change that is under way. Raises what the members refuse with."""
+        self.command(self.somebody(), CANCEL)
+        before = {one.name: one for one in self._before_change}
+        nodes = tuple(before.get(one.name, one) for one in self.config.nodes)
+        self.config = replace(self.config, nodes=nodes)
+        self._part_from([name for name in self.config.names if name not in before])
 
     def plan(self, wanted: WantedChange) -> None:
         """Find out what a change would move."""

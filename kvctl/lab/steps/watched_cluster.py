@@ -28,7 +28,7 @@ from kvctl.lab.steps.message_words import (
     text_of,
 )
 from kvctl.lab.virtual_cluster import VirtualCluster
-from kvctl.lab.virtual_hosts import WALL_START_MS, Host
+from kvctl.lab.virtual_hosts import Host
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.siblings import decode_object, encode_context
 from kvctl_node.config import ClusterConfig, QuorumConfig
@@ -148,7 +148,7 @@ class WatchedCluster(VirtualCluster):
     @property
     def wall_ms(self) -> int:
         """The time of the run on the wall clock."""
-        return WALL_START_MS + int(self.time_s * 1000)
+        return self.now.wall_ms
 
     # ------------------------------------------------------------ what the world tells
 

@@ -19,6 +19,15 @@ def step(cluster, name, ahead_ms):
     cluster.hosts[name].wall_ahead_ms += ahead_ms
 
 
+def put_by_the_clock_of(cluster, via):
+    own_ms = cluster.now_of(cluster.hosts[via]).wall_ms + corrections(cluster)[via]
+    request = msgspec.structs.replace(
+        cluster.put_request(f"by {via}", "v", w=3), started_ms=own_ms, deadline_ms=own_ms + 5000
+    )
+    cluster.send(via, request)
+    return cluster.answer(request.id)
+
+
 def corrections(cluster):
     return {name: cluster.node(name).parts.membership.clock.correction_ms for name in cluster.hosts}
 
@@ -76,7 +85,7 @@ def test_clocks_that_stepped_together_are_followed_by_all():
         step(cluster, name, DAY_MS)
     cluster.run_for(3)
     assert set(corrections(cluster).values()) == {0}
-    assert isinstance(cluster.put("n1", "k", "v", w=3), PutDone)
+    assert isinstance(put_by_the_clock_of(cluster, "n1"), PutDone)
 
 
 @pytest.mark.parametrize("ahead_ms", [-DAY_MS, DAY_MS])
@@ -92,12 +101,7 @@ def test_who_follows_a_common_step_later_than_others_is_not_taken_for_late(ahead
     assert found.pop(last) == pytest.approx(-ahead_ms, abs=50)
     assert set(found.values()) == {0}
     for via in NODES:
-        own_ms = cluster.now_of(cluster.hosts[via]).wall_ms + corrections(cluster)[via]
-        request = msgspec.structs.replace(
-            cluster.put_request(f"by {via}", "v", w=3), started_ms=own_ms, deadline_ms=own_ms + 5000
-        )
-        cluster.send(via, request)
-        assert isinstance(cluster.answer(request.id), PutDone)
+        assert isinstance(put_by_the_clock_of(cluster, via), PutDone)
 
 
 @pytest.mark.parametrize(("ahead_ms", "word"), [(-DAY_MS, "after its deadline"), (DAY_MS, "clock")])

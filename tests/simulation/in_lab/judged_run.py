@@ -39,7 +39,9 @@ class JudgedCluster(JudgedHosts, SteppedCluster):
     def _may_converge(self) -> bool:
         """Else a run would be made shorter by leaving out the healing."""
         hosts = [host for host in self.hosts.values() if not host.retired]
-        is_well = all(one.node and not (one.paused or one.storage.full) for one in hosts)
+        is_well = all(
+            one.node and not (one.paused or one.turn_s or one.storage.full) for one in hosts
+        )
         return is_well and not self.faults and self.config.repair.compare_interval_ms > 0
 
 

@@ -133,6 +133,8 @@ class _Replay:
         yield "pass pings"
         for seconds in (SETTLED_S, CONVERGENCE_S_MAX):
             for host in cluster.hosts.values():
+                if host.turn_s:
+                    yield f"slow {host.name}"
                 if host.storage.full:
                     yield f"disk {host.name} free"
                 yield f"{'restart' if host.node is None else 'resume'} {host.name}"

@@ -75,7 +75,7 @@ class MemberChanges:
         if agreement is not None:
             current = agreement.chain.newest
             if current.has_work and current.phase != Phase.SWITCHED:
-                self._cluster.note(f"# {agreement.name} is asked to cancel")
+                self._cluster.note("cancel")
                 agreement.ask_for(cancel(current))
 
     # ------------------------------------------------------------ proposing
@@ -126,6 +126,9 @@ class MemberChanges:
             changed = msgspec.structs.replace(self._cluster.config, members_changed=True)
             self._cluster.config = changed
             self._cluster.on_change(new, leaving)
+            if capacities:
+                pairs = " ".join(f"{one.name}={one.capacity:g}" for one in servers)
+                self._cluster.note(f"capacity {pairs}")
             agreement.ask_for(plan.first_map)
 
     # ------------------------------------------------------------ tidying up

@@ -93,8 +93,8 @@ class Nemesis:
         cluster.network.quality.clear()
         cluster.network.usual = LinkQuality()
         for host in cluster.hosts.values():
-            host.turn_s = 0.0
-            host.wall_ahead_ms = self._usual_ahead_ms.get(host.name, host.wall_ahead_ms)
+            cluster.set_slow(host.name, 0.0)
+            cluster.set_clock(host.name, self._usual_ahead_ms.get(host.name, host.wall_ahead_ms))
             cluster.set_full(host.name, False)
             host.storage.fail_next_commit = False
             host.dies_at = None
@@ -225,18 +225,16 @@ class Nemesis:
         self._later(length_s, resume)
 
     def _slow(self) -> None:
-        host = self._cluster.hosts[self._rng.choice(list(self._cluster.hosts))]
-        host.turn_s = self._rng.uniform(*SLOW_TURN_S)
-        self._cluster.note(f"# turns of {host.name} take {host.turn_s:.3f} s")
-        self._later(self._rng.uniform(*CUT_S), partial(setattr, host, "turn_s", 0.0))
+        name = self._rng.choice(list(self._cluster.hosts))
+        self._cluster.set_slow(name, self._rng.uniform(*SLOW_TURN_S))
+        self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_slow, name, 0.0))
 
     def _set_clock(self) -> None:
-        host = self._cluster.hosts[self._rng.choice(list(self._cluster.hosts))]
-        usual_ms = self._usual_ahead_ms.setdefault(host.name, host.wall_ahead_ms)
+        name = self._rng.choice(list(self._cluster.hosts))
+        usual_ms = self._usual_ahead_ms.setdefault(name, self._cluster.hosts[name].wall_ahead_ms)
         size_ms = self._rng.choice([1_000, 60_000, DAY_MS])
-        host.wall_ahead_ms = self._rng.randint(-size_ms, size_ms)
-        self._cluster.note(f"# the clock of {host.name} is {host.wall_ahead_ms / 1000:.1f} s ahead")
-        self._later(self._rng.uniform(*CUT_S), partial(setattr, host, "wall_ahead_ms", usual_ms))
+        self._cluster.set_clock(name, self._rng.randint(-size_ms, size_ms))
+        self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_clock, name, usual_ms))
 
     def _restart_all(self) -> None:
         for name in self._running():

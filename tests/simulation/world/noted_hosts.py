@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from kvctl.lab.memory_storage_engine import DiskImage
 from kvctl.lab.steps.air import quoted
+from kvctl.lab.virtual_hosts import WALL_START_MS
 from kvctl.lab.virtual_network import Link
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token
@@ -58,7 +59,7 @@ class NotedHosts(JudgedHosts):
         self._frames += 1
         for request in requests if self.hosts[via].node is not None else ():
             if isinstance(request, ClientPut | ClientGet):
-                left_ms = max(1, request.deadline_ms - self.now_of(self.hosts[via]).wall_ms)
+                left_ms = max(1, request.deadline_ms - WALL_START_MS - int(self.time.time_s * 1000))
                 who = f"--via {via} --as {self.who_asked(request.id)}"
                 line = f"{self._step_of(request)} {who} --timeout {left_ms}ms"
                 self.note(line, key=request.key.decode())
@@ -126,6 +127,21 @@ class NotedHosts(JudgedHosts):
         if storage.full != is_full:
             storage.full = is_full
             self.note(f"disk {name} {'full' if is_full else 'free'}")
+
+    def set_clock(self, name: str, ahead_ms: int) -> None:
+        """The wall clock of a machine is so far off."""
+        host = self.hosts[name]
+        if host.wall_ahead_ms != ahead_ms:
+            host.wall_ahead_ms = ahead_ms
+            offset = f" {abs(ahead_ms)}ms" if ahead_ms else ""
+            self.note(f"clock {name}{offset}{' --behind' if ahead_ms < 0 else ''}")
+
+    def set_slow(self, name: str, turn_s: float) -> None:
+        """Each turn of a node takes so long."""
+        host = self.hosts[name]
+        if host.turn_s != turn_s:
+            host.turn_s = turn_s
+            self.note(f"slow {name} {turn_s * 1000:.1f}ms" if turn_s else f"slow {name}")
 
     def damage(self, name: str, key: bytes) -> None:
         self.note(f"damage {name} {quoted(key.decode())}")

@@ -101,6 +101,22 @@ def test_nodes_come_and_go_while_a_client_finds_all_it_wrote() -> None:
     assert document_of(run) == before
 
 
+@pytest.mark.parametrize("change", ["capacity n1=3", "add n5", "remove n4"])
+def test_a_change_that_is_cancelled_leaves_the_nodes_as_they_were(change: str) -> None:
+    run = Run(read_settings(["nodes=4", "partitions=8"]), ["fill 20"])
+    before = run.cluster.config.nodes, run.cluster.ring.owners
+    assert "pending" in run.take(change).said
+    run.take("cancel")
+    run.take("settle 3s")
+    assert (run.cluster.config.nodes, run.cluster.ring.owners) == before
+    assert run.cluster.running() == ["n1", "n2", "n3", "n4"]
+
+
+def test_a_node_with_more_capacity_owns_more() -> None:
+    run = Run(read_settings(["nodes=4", "partitions=8"]), ["capacity n1=3", "settle 3s"])
+    assert len(run.cluster.ring.partitions_of("n1")) == 8
+
+
 def test_a_client_counts_what_fails_while_it_measures() -> None:
     run = Run()
     for name in ("n2", "n3"):
@@ -151,6 +167,9 @@ def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> No
             "n2 stores cart = a, stores tea = b, and tells n1 that it is stored.",
         ),
         (("crash n2", "crash n3", "fill 5"), "of the keys k1 to k5, 0 are acknowledged."),
+        (("clock n2 5s --behind", "time 3s"), "corrects its clock by 5000 ms"),
+        (("clock n1 1h", "time 3s", "put cart a --via n2", "settle"), "answers the client: stored"),
+        (("slow n2 1s", "put a 1 --via n1", "put b 1 --via n1", "settle", "time"), "n2 stores b"),
         (("time",), "6s pass, and nothing happens."),
         (("cut n1 n2", "cut n1 n3", "heal f1"), "other links are still cut."),
         (("backup n1", "crash n1", "restore n1"), "n1 has its disk back as it was at its backup."),
@@ -225,6 +244,8 @@ def test_a_later_step_that_is_not_possible_stays_the_next_one() -> None:
         ("get cart --repair soon", "no repair is 'soon'.", "blocking"),
         ("crash n1\nrestore n1", "there is no backup of n1.", "backup n1 makes one."),
         ("damage n1 cart", "n1 has no copy of cart.", ""),
+        ("capacity n1=much", "a capacity is a number.", "n1=2"),
+        ("cancel", "nothing changes among the members.", ""),
         ("disk n1 broken", "a disk is full or free.", "disk n1 full"),
         ("cut n1 n2 --kind letters", "letters", "put-ack"),
         ("heal f2", "there is no cut f2.", "no link is cut"),
