@@ -1,0 +1,327 @@
+"""What the words of each step mean: they are checked, and become calls of the cluster.
+
+Each function raises `StoreError` if its step is not possible.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from kvctl.cluster.faults.fault_links import described_links, partition_links
+from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing, reweighing
+from kvctl.cluster.node_names import nodes_by_center, nodes_meant
+from kvctl.errors import RefutedError
+from kvctl.experiments.bench.workload import WorkloadOptions
+from kvctl.lab.claims.claim import read_claim
+from kvctl.lab.steps.air import Flight
+from kvctl.lab.steps.message_words import GROUPS, listed
+from kvctl.lab.steps.settings import read_pairs
+from kvctl.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.lab.steps.usage import StepError, Words
+from kvctl.lab.virtual_hosts import DeathStep
+from kvctl.output.text.durations import format_duration, parse_duration
+from kvctl_node.causality.siblings import is_deleted
+from kvctl_node.config import QuorumConfig, QuorumMode
+from kvctl_node.protocol.admin_messages import HINTS_HOLD, MERKLE, REPAIR
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutKind, RepairMode
+
+CLIENT = "the client"
+"""Who asks if nobody is named."""
+FILL_MAX = 10_000
+
+
+def write(cluster: SteppedCluster, words: Words) -> None:
+    """Put a value, or delete if there is none."""
+    key, value = [*words.said, None][:2]
+    assert key is not None
+    client, context, kind = words.options.get("as", CLIENT), b"", PutKind.OVERWRITE
+    if "blind" in words.options:
+        kind = PutKind.BLIND
+    if "context" in words.options or "after" in words.options:
+        kind, knowing = PutKind.CONTEXT, words.options.get("after", client)
+        context = cluster.seen.get((knowing, key.encode()), b"")
+        if not context:
+            raise StepError(f"{knowing} has not read {key} yet.", hint=f"get {key} --as {knowing}")
+    request = cluster.put_request(key, value, kind=kind, context=context, w=words.number("w"))
+    _ask(cluster, words, client, request)
+
+
+def get(cluster: SteppedCluster, words: Words) -> None:
+    mode = words.options.get("repair", "async")
+    if mode.upper() not in RepairMode.__members__:
+        raise StepError(f"no repair is {mode!r}.", hint="there are async and blocking.")
+    [key] = words.said
+    request = cluster.get_request(key, r=words.number("r"), repair=RepairMode[mode.upper()])
+    _ask(cluster, words, words.options.get("as", CLIENT), request)
+
+
+def retry(cluster: SteppedCluster, words: Words) -> None:
+    client = words.options.get("as", CLIENT)
+    request = cluster.again(client)
+    if request is None:
+        raise StepError(f"{client} has not asked for anything yet.", hint="put cart apples")
+    _ask(cluster, words, client, request)
+
+
+def _ask(
+    cluster: SteppedCluster, words: Words, client: str, request: ClientPut | ClientGet
+) -> None:
+    """Bring a node the request of a client."""
+    if "timeout" in words.options:
+        seconds = _seconds(words.options["timeout"])
+        request = replace(request, deadline_ms=cluster.wall_ms + round(seconds * 1000))
+    if "mode" in words.options:
+        request = replace(request, mode=int(QuorumMode.parse(words.options["mode"])))
+    via = cluster.door(request.key, words.options.get("via", ""))
+    cluster.ask(client, via, request, waits="with-next" in words.options)
+
+
+def flights_meant(cluster: SteppedCluster, said: Sequence[str]) -> list[Flight]:
+    """The messages that are meant: the first that fits, or with `all` all of them."""
+    wants_all = said[:1] == ["all"]
+    found = cluster.air.chosen(said[1:] if wants_all else said)
+    if not found:
+        named = " ".join(said)
+        hint = "" if cluster.air.flights else "nothing is under way."
+        raise StepError(f"no message is {named!r}." if named else "there is no message.", hint)
+    return found if wants_all else found[:1]
+
+
+def delay(cluster: SteppedCluster, words: Words) -> None:
+    *said, duration = words.said
+    seconds = _seconds(duration)
+    cluster.delay(flights_meant(cluster, said), seconds)
+
+
+def settle(cluster: SteppedCluster, words: Words) -> None:
+    cluster.settle(_seconds(words.said[0]) if words.said else 0.0)
+
+
+def pass_time(cluster: SteppedCluster, words: Words) -> None:
+    if words.said:
+        cluster.pass_time(_seconds(words.said[0]))
+    else:
+        cluster.wait()
+
+
+def _seconds(text: str) -> float:
+    return parse_duration(text, option="the time")
+
+
+def crash(cluster: SteppedCluster, words: Words) -> None:
+    name = cluster.started(words.said[0])
+    if "before-answer" in words.options:
+        cluster.crash_storing(name, DeathStep.BEFORE_SEND)
+    elif "before-store" in words.options:
+        cluster.crash_storing(name, DeathStep.BEFORE_COMMIT)
+    else:
+        cluster.crash(name)
+
+
+def restart(cluster: SteppedCluster, words: Words) -> None:
+    cluster.restart(cluster.existing(words.said[0]))
+
+
+def pause(cluster: SteppedCluster, words: Words) -> None:
+    name = cluster.started(words.said[0])
+    cluster.pause(name)
+    cluster.note(name, "stands still, and what arrives has to wait")
+
+
+def resume(cluster: SteppedCluster, words: Words) -> None:
+    name = cluster.started(words.said[0])
+    cluster.note(name, "goes on")
+    cluster.resume(name)
+
+
+def wipe(cluster: SteppedCluster, words: Words) -> None:
+    name = cluster.stopped(words.said[0])
+    cluster.wipe(name)
+    cluster.note(name, "has an empty disk now")
+
+
+def restore(cluster: SteppedCluster, words: Words) -> None:
+    name = cluster.stopped(words.said[0])
+    if name not in cluster.backups:
+        raise StepError(f"there is no backup of {name}.", hint=f"backup {name} makes one.")
+    cluster.restore(name, cluster.backups[name])
+    cluster.note(name, "has its disk back as it was at its backup")
+
+
+def damage(cluster: SteppedCluster, words: Words) -> None:
+    name, key = cluster.existing(words.said[0]), words.said[1]
+    if not cluster.copy_at(name, key.encode()):
+        raise StepError(f"{name} has no copy of {key}.")
+    cluster.damage(name, key.encode())
+    cluster.note(name, f"cannot read its copy of {key} any more")
+
+
+def disk(cluster: SteppedCluster, words: Words) -> None:
+    name, state = cluster.existing(words.said[0]), words.said[1]
+    if state not in ("full", "free"):
+        raise StepError("a disk is full or free.", hint=f"disk {name} full")
+    is_full = cluster.hosts[name].storage.full = state == "full"
+    cluster.note(name, "has a full disk, and takes no writes" if is_full else "has room again")
+
+
+def clock(cluster: SteppedCluster, words: Words) -> None:
+    name, *offset = words.said
+    seconds = _seconds(offset[0]) if offset else 0.0
+    way, sign = ("behind", -1) if "behind" in words.options else ("ahead", 1)
+    cluster.hosts[cluster.existing(name)].wall_ahead_ms = sign * round(seconds * 1000)
+    how = f"{format_duration(seconds)} {way}" if offset else "right"
+    cluster.note(name, f"has a clock that is {how}")
+
+
+def slow(cluster: SteppedCluster, words: Words) -> None:
+    name, *turn = words.said
+    seconds = cluster.hosts[cluster.existing(name)].turn_s = _seconds(turn[0]) if turn else 0.0
+    told = f"looks at what arrives only every {format_duration(seconds)}"
+    cluster.note(name, told if turn else "is quick again")
+
+
+def cut(cluster: SteppedCluster, words: Words) -> None:
+    names, centers = list(cluster.hosts), nodes_by_center(cluster.config)
+    if any(">" in word for word in words.said):
+        links = described_links(names, words.said, centers)
+    else:
+        sides = [nodes_meant(centers, word.split(",")) for word in words.said]
+        links = partition_links(names, sides)[0]
+    cluster.cut_links(links, words.options.get("kind", ""))
+
+
+def heal(cluster: SteppedCluster, words: Words) -> None:
+    there = [fault.id for fault in cluster.faults]
+    if words.said and words.said[0] not in there:
+        hint = f"there are {listed(there)}." if there else "no link is cut."
+        raise StepError(f"there is no cut {words.said[0]}.", hint)
+    cluster.heal_links(*words.said)
+
+
+def groups_meant(words: Words) -> list[str]:
+    unknown = [word for word in words.said if word not in GROUPS]
+    if unknown:
+        raise StepError(f"{unknown[0]!r} is no group.", hint=f"there are {', '.join(GROUPS)}.")
+    return words.said
+
+
+def set_quorum(cluster: SteppedCluster, words: Words) -> None:
+    now = cluster.node(cluster.somebody()).parts.quorum.config
+    wanted = read_pairs(words.said)
+    unknown = wanted.keys() - {"r", "w", "mode"}
+    if unknown:
+        raise StepError(f"{min(unknown)!r} cannot be set.", hint="set r=1 w=3 mode=strict")
+    try:
+        document = {**msgspec.structs.asdict(now), **wanted}
+        quorum = msgspec.convert(document, QuorumConfig, strict=False)
+    except msgspec.ValidationError as error:
+        raise StepError(f"that is no quorum: {error}.", hint="set r=1 w=3 mode=strict") from error
+    quorum.validate()
+    cluster.set_quorum(quorum.r, quorum.w, quorum.mode)
+
+
+def where(cluster: SteppedCluster, words: Words) -> None:
+    [key] = words.said
+    cluster.somebody()
+    owners, others = cluster.ring.preference_list(cluster.ring.partition_of(key.encode()))
+    stand_in = f", and {listed(others)} would stand in, in this order" if others else ""
+    cluster.note("", f"{key} belongs to {listed(owners)}{stand_in}")
+
+
+def repair(cluster: SteppedCluster, words: Words) -> None:
+    one, other = words.said
+    cluster.command(cluster.started(one), REPAIR, peers=[cluster.started(other)])
+
+
+def merkle(cluster: SteppedCluster, words: Words) -> None:
+    one, other = words.said
+    cluster.command(cluster.started(one), MERKLE, peer=cluster.started(other))
+
+
+def hints(cluster: SteppedCluster, words: Words) -> None:
+    if words.said not in (["hold"], ["release"]):
+        raise StepError("hints are held or released.", hint="hints hold")
+    is_held = words.said == ["hold"]
+    for name in cluster.running():
+        cluster.command(name, HINTS_HOLD, held=is_held)
+    cluster.note("", f"all nodes {'keep their hints' if is_held else 'bring their hints home'}")
+
+
+def expect(cluster: SteppedCluster, words: Words) -> None:
+    claim = read_claim(" ".join(words.said))
+    found = claim.look(cluster)
+    if not found.holds:
+        raise RefutedError(found.why)
+    cluster.note("", f"{claim.text} holds: {found.why.rstrip('.')}")
+
+
+def forget(cluster: SteppedCluster, words: Words) -> None:
+    name, key = cluster.started(words.said[0]), words.said[1].encode()
+    copy = cluster.hosts[name].storage.committed(cluster.ring.partition_of(key), key)
+    if copy is None or not is_deleted(copy.content):
+        raise StepError(f"{name} holds no delete of {words.said[1]}.", hint="del KEY deletes it.")
+    cluster.forget(name, key)
+
+
+def fill(cluster: SteppedCluster, words: Words) -> None:
+    count, key, value = [*words.said, "k$n", "v"][:3] if len(words.said) < 3 else words.said
+    if not count.isdecimal() or not 0 < int(count) <= FILL_MAX:
+        raise StepError(f"{count!r} is no number from 1 to {FILL_MAX}.")
+    cluster.fill(int(count), key, value)
+
+
+def bench(cluster: SteppedCluster, words: Words) -> None:
+    cluster.somebody()
+    usual = WorkloadOptions()
+    cluster.bench(
+        WorkloadOptions(
+            workload=words.options.get("workload", "mixed"),
+            in_flight=words.number("in-flight") or 8,
+            keys=words.number("keys") or 100,
+            seconds=_seconds(words.options.get("time", "1s")),
+            warm_up_s=0.0,
+            value_bytes=usual.value_bytes,
+            run=cluster.steps,
+        )
+    )
+
+
+def scan(cluster: SteppedCluster, words: Words) -> None:
+    cluster.somebody()
+    cluster.list_keys("".join(words.said))
+
+
+def add(cluster: SteppedCluster, words: Words) -> None:
+    names, center = words.said, words.options.get("dc", "")
+    _change(cluster, words, joining(cluster.config, names, count=len(names), dc=center))
+
+
+def remove(cluster: SteppedCluster, words: Words) -> None:
+    gives_up = "lost" in words.options
+    _change(cluster, words, leaving(cluster.config, words.said, gives_up=gives_up))
+
+
+def replace_node(cluster: SteppedCluster, words: Words) -> None:
+    gives_up = "lost" in words.options
+    _change(cluster, words, replacing(cluster.config, words.said[0], gives_up=gives_up))
+
+
+def capacity(cluster: SteppedCluster, words: Words) -> None:
+    try:
+        capacities = {name: float(text) for name, text in read_pairs(words.said).items()}
+    except ValueError as error:
+        raise StepError("a capacity is a number.", hint="such as n1=2.") from error
+    _change(cluster, words, reweighing(cluster.config, capacities))
+
+
+def _change(cluster: SteppedCluster, words: Words, wanted: WantedChange) -> None:
+    cluster.somebody()
+    if "plan" not in words.options:
+        cluster.change(wanted)
+        return
+    cluster.plan(wanted)
+    assert cluster.planned is not None
+    cluster.note("", f"{cluster.planned.moves} copies of partitions would move")
