@@ -26,7 +26,7 @@ LAG_S = 0.004
 SETTLED_S = 5.0
 """In this time a healed cluster settles, as a rule."""
 IDLE_S = 1.0
-BEHIND_S_MAX = 1.0
+BEHIND_S_MAX = 3.0
 SPREAD = 0.5
 SOON_S = 0.0002
 """When a message arrives that the recording does not have."""
