@@ -15,6 +15,8 @@ from kvctl.lab.steps.run import Run
 
 DRAWN_AFTER_S = 0.1
 """By then the last step is on the screen."""
+BETWEEN_KEYS_S = 0.5
+"""Who takes steps in a row has pressed the next key by then."""
 COLLECT_AFTER_S = 3.0
 
 
@@ -25,19 +27,22 @@ class IdleWork:
         """Prepares one step back at once: that may be the first key."""
         self._run = run
         self._stepped_s = time.monotonic()
+        self._pause_s = DRAWN_AFTER_S
         self._hides_garbage = False
         while run.prepare(steps_back=1):
             pass
 
-    def on_step(self) -> None:
-        """A step was taken, or taken back."""
+    def on_step(self, *, is_back: bool) -> None:
+        """A step was taken, or taken back. A key that takes the next one back would have to wait
+        for the same work anyway; no other key should."""
         self._stepped_s = time.monotonic()
+        self._pause_s = DRAWN_AFTER_S if is_back else BETWEEN_KEYS_S
 
     async def run(self) -> None:
         """Work until cancelled."""
         while True:
             idle_s = time.monotonic() - self._stepped_s
-            has_prepared = idle_s > DRAWN_AFTER_S and self._run.prepare()
+            has_prepared = idle_s > self._pause_s and self._run.prepare()
             if has_prepared:
                 gc.freeze()
                 self._hides_garbage = True
