@@ -20,7 +20,7 @@ import msgspec
 
 from kvctl.client.cluster_map import ClusterMap, map_from_description
 from kvctl.client.request import Place
-from kvctl.lab.virtual_hosts import WALL_START_MS, VirtualHosts
+from kvctl.lab.virtual_hosts import VirtualHosts
 from kvctl_node.config import (
     ClusterConfig,
     LimitsConfig,
@@ -123,7 +123,7 @@ class VirtualCluster(VirtualHosts):
     @property
     def now(self) -> Instant:
         """The virtual instant, by a clock that is right: that of clients."""
-        return Instant(self.time_s, WALL_START_MS + int(self.time_s * 1000))
+        return Instant(self.time_s, self.wall_ms)
 
     def run_for(self, seconds: float) -> None:
         """Let virtual time pass."""

@@ -147,13 +147,14 @@ class VirtualHosts:
 
     # ------------------------------------------------------------ clocks
 
+    @property
+    def wall_ms(self) -> int:
+        """The time of the run, on a wall clock that is right."""
+        return WALL_START_MS + int(self.time.time_s * 1000)
+
     def now_of(self, host: Host) -> Instant:
         """The time as this machine has it."""
-        time_s = self.time.time_s
-        return Instant(
-            time_s + host.monotonic_ahead_s,
-            WALL_START_MS + int(time_s * 1000) + host.wall_ahead_ms,
-        )
+        return Instant(self.time.time_s + host.monotonic_ahead_s, self.wall_ms + host.wall_ahead_ms)
 
     # ------------------------------------------------------------ life and death
 

@@ -26,17 +26,19 @@ class IdleWork:
     def __init__(self, run: Run) -> None:
         """Prepares one step back at once: that may be the first key."""
         self._run = run
+        self._steps = len(run.taken)
         self._stepped_s = time.monotonic()
         self._pause_s = DRAWN_AFTER_S
         self._hides_garbage = False
         while run.prepare(steps_back=1):
             pass
 
-    def on_step(self, *, is_back: bool) -> None:
+    def on_step(self) -> None:
         """A step was taken, or taken back. A key that takes the next one back would have to wait
         for the same work anyway; no other key should."""
         self._stepped_s = time.monotonic()
-        self._pause_s = DRAWN_AFTER_S if is_back else BETWEEN_KEYS_S
+        before, self._steps = self._steps, len(self._run.taken)
+        self._pause_s = BETWEEN_KEYS_S if self._steps > before else DRAWN_AFTER_S
 
     async def run(self) -> None:
         """Work until cancelled."""

@@ -96,7 +96,7 @@ class LabApp(KvctlApp):
             self.action_type_step(f"{event.line} ")
 
     def _show_now(self, said: str, style: str) -> None:
-        self._idle_work.on_step(is_back=False)
+        self._idle_work.on_step()
         self._lab_feed.renew()
         for page in self.query(Page):
             page.revision += 1
@@ -116,7 +116,7 @@ class LabApp(KvctlApp):
                 return
             line = self.lab.lines[-1]
             self.lab.back()
-            self._idle_work.on_step(is_back=True)
+            self._idle_work.on_step()
             self._lab_lookups.begin_again()
             for page in self.query(LogsPage):
                 page.forget()
@@ -136,7 +136,6 @@ class LabApp(KvctlApp):
         """Of keys that came in a row only the last is shown, as each may repeat the whole run."""
         if steps_left == len(self.lab.taken):
             self._show_now(f"taken back: {line}", DIM)
-            self._idle_work.on_step(is_back=True)
 
     def action_undo(self) -> None:
         self.action_seek(-1)

@@ -145,11 +145,6 @@ class WatchedCluster(VirtualCluster):
         words = (told.line, flight.receiver, told.kind.word, told.kind.sent, told.key)
         self.journal.append(Entry(kind, flight.sender, *words))
 
-    @property
-    def wall_ms(self) -> int:
-        """The time of the run on the wall clock."""
-        return self.now.wall_ms
-
     # ------------------------------------------------------------ what the world tells
 
     def on_new_host(self, host: Host) -> None:

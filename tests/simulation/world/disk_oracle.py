@@ -19,7 +19,7 @@ from kvctl_node.protocol.client_messages import PutKind
 from kvctl_node.replication.handoff.hint_queue import CENTER_MARK
 from tests.contexts import includes
 from tests.simulation.world.history import KeyHistory, Version
-from tests.simulation.world.oracle import Oracle, decoded, text_of
+from tests.simulation.world.oracle import Oracle, decoded, dots_of, text_of
 from tests.simulation.world.violation import Violation
 
 remembered = lru_cache(maxsize=1 << 10)(decode_recent)
@@ -191,8 +191,7 @@ class DiskOracle:
     def _note_holder(self, key: bytes, record: Record, now_s: float) -> None:
         oracle = self._oracle
         owners, history = self._world.owners_of(key), oracle.history(key)
-        alive = {one.dot for one in decoded(record.content).siblings}
-        for dot in history.known_with(alive):
+        for dot in history.known_with(dots_of(record.content)):
             version = history.versions[dot]
             version.holders.add(self._name)
             if version.settled_s is not None or self._name in version.remembered_by:

@@ -15,7 +15,6 @@ import random
 from typing import TYPE_CHECKING
 
 from kvctl.lab.memory_storage_engine import DiskImage
-from kvctl.lab.virtual_hosts import WALL_START_MS
 from kvctl.lab.virtual_network import LinkQuality
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token
@@ -149,12 +148,8 @@ class Epilogue:
         siblings = decode_object(content).siblings if content else ()
         return [one.value for one in siblings if one.value is not None]
 
-    def _now_ms(self) -> int:
-        """The user's clock is right; those of the nodes may be off by what is allowed."""
-        return WALL_START_MS + int(self._simulation.time.time_s * 1000)
-
     def _deadline_ms(self) -> int:
-        return self._now_ms() + int(ASK_TIMEOUT_S * 1000)
+        return self._simulation.wall_ms + int(ASK_TIMEOUT_S * 1000)
 
     def _put(self, key: bytes, value: bytes | None, kind: PutKind = PutKind.OVERWRITE) -> PutDone:
         """W = N, and nothing in the way."""
@@ -179,7 +174,7 @@ class Epilogue:
             self._deadline_ms(),
             self.CLIENT,
             self._sequence,
-            self._now_ms(),
+            self._simulation.wall_ms,
             context=encode_token(encode_context(context), cluster_id="simulation", key=key),
             w=w,
         )

@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 from kvctl.lab.memory_storage_engine import DiskImage
 from kvctl.lab.steps.air import quoted
-from kvctl.lab.virtual_hosts import WALL_START_MS
 from kvctl.lab.virtual_network import Link
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token
@@ -59,7 +58,7 @@ class NotedHosts(JudgedHosts):
         self._frames += 1
         for request in requests if self.hosts[via].node is not None else ():
             if isinstance(request, ClientPut | ClientGet):
-                left_ms = max(1, request.deadline_ms - WALL_START_MS - int(self.time.time_s * 1000))
+                left_ms = max(1, request.deadline_ms - self.wall_ms)
                 who = f"--via {via} --as {self.who_asked(request.id)}"
                 line = f"{self._step_of(request)} {who} --timeout {left_ms}ms"
                 self.note(line, key=request.key.decode())
@@ -97,10 +96,12 @@ class NotedHosts(JudgedHosts):
 
     def on_change(self, joining: Collection[NewMember], leaving: Collection[str]) -> None:
         """The members are asked to change, by one node or by one for another."""
-        for name in leaving:
-            self.note(f"{'replace' if joining else 'remove'} {name}")
-        for one in () if leaving else joining:
-            self.note(f"add {one.name}" + (f" --dc {one.center}" if one.center else ""))
+        if leaving:
+            for name in leaving:
+                self.note(f"{'replace' if joining else 'remove'} {name}")
+        else:
+            for one in joining:
+                self.note(f"add {one.name}" + (f" --dc {one.center}" if one.center else ""))
 
     def start(self, name: str) -> None:
         boots = self.hosts[name].boots
