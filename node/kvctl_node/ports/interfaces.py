@@ -193,8 +193,8 @@ class StorageEngine(Protocol):
     ) -> ScanPage:
         """Records with start <= (partition, key) and partition < stop_partition, in order.
 
-        Only of keys that begin with `prefix`; the others cost nothing. At most `limit` entries
-        and, after the first, at most `bytes_max` bytes of content.
+        Only of keys that begin with `prefix`, which is sought in each partition. At most `limit`
+        entries and, after the first, at most `bytes_max` bytes of content.
         Raises `CorruptRecordError`.
         """
 

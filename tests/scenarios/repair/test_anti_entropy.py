@@ -165,13 +165,19 @@ def test_large_values_are_moved_in_several_bounded_messages_both_ways():
     assert compare(cluster, "n1", "n2")["state"] == "equal"
 
 
-def test_repair_keeps_to_its_rate():
-    cluster = VirtualCluster(3, repair=RepairConfig(compare_interval_ms=0, keys_per_s=200))
+@pytest.mark.parametrize(
+    ("keys_per_s", "bytes_per_s"), [(200, 10**9), (10**6, 20_000), (200, 20_000)]
+)
+def test_repair_goes_as_fast_as_the_nearer_of_its_limits_allows(keys_per_s, bytes_per_s):
+    rate = RepairConfig(compare_interval_ms=0, keys_per_s=keys_per_s, bytes_per_s=bytes_per_s)
+    cluster = VirtualCluster(3, repair=rate)
     for number in range(400):
         store(cluster, "n2", b"key%d" % number, version(b"v"))
     began_s = cluster.time_s
-    assert repair(cluster, "n1", "n2")["keys_repaired"] == 400
-    assert cluster.time_s - began_s > 400 / 200
+    row = repair(cluster, "n1", "n2")
+    assert row["keys_repaired"] == 400
+    allowed_s = max(400 / keys_per_s, row["bytes"] / bytes_per_s)
+    assert cluster.time_s - began_s == pytest.approx(allowed_s, rel=0.1)
 
 
 def test_a_comparison_survives_lost_messages_and_ends_when_the_peer_dies():

@@ -1,7 +1,7 @@
 """What a comparison of two nodes is to do, with what, and how fast.
 
 Repair has a rate, in keys and bytes per second, so that it never crowds out clients. A step is
-charged after it was done: it delays the start of the next step.
+charged after it was done, by the limit that it is nearer to: it delays the start of the next step.
 
 How much a machine can do besides is not known beforehand. But a busy peer answers late. So there is
 a pause after each answer, as long as that took: whoever has much to do is asked less often.
@@ -34,7 +34,7 @@ class RepairRate:
 
     def spend(self, now_s: float, *, keys: int, size_bytes: int, waited_s: float) -> None:
         """Account for a step just made, whose answer took this long."""
-        cost_s = keys * self._seconds_per_key + size_bytes * self._seconds_per_byte
+        cost_s = max(keys * self._seconds_per_key, size_bytes * self._seconds_per_byte)
         self.free_s = max(self.free_s, now_s - BURST_S) + cost_s
         self.free_s = max(self.free_s, now_s + waited_s)
 
