@@ -5,7 +5,8 @@ them. kvctl itself manages the processes, the directories and `cluster.json`, wh
 server from before it joins until after it has left.
 
 * `members`    the front door: plan, begin, follow, cancel
-* `wanted`     what a person asks for, of whatever kind, as one change; and what is lost by it
+* `wanted`     what a person asks for, of whatever kind, as one change
+* `giving_up`  what is lost with members whose disks never return
 * `beginning`  what it takes until the nodes have agreed to begin, new servers included
 * `settling`   what is no member any more is stopped, and its directory goes
 """

@@ -19,8 +19,9 @@ from kvctl.cluster.members.beginning import (
     force_lost,
     plan_change,
 )
+from kvctl.cluster.members.giving_up import Cost, cost_of
 from kvctl.cluster.members.settling import resume_change, settle
-from kvctl.cluster.members.wanted import Cost, WantedChange, cost_of
+from kvctl.cluster.members.wanted import WantedChange
 from kvctl.cluster.observe.ask_nodes import looks
 from kvctl.cluster.observe.changes import changes_document, newest_of
 from kvctl.cluster.observe.node_commands import NodeCommands
@@ -82,7 +83,7 @@ class Members:
     def cost(self, wanted: WantedChange) -> Cost:
         """What it costs if nobody waits for the data of those who leave. Raises as `cost_of`."""
         with self._nodes() as nodes:
-            return cost_of(nodes, wanted.leaving)
+            return cost_of(nodes, wanted.leaving, self.config)
 
     def begin(
         self, wanted: WantedChange, *, version: str | None = None, timeout_s: float = 30.0
@@ -127,7 +128,7 @@ class Members:
         """A whole change: begin it, and wait until it is through.
 
         `timeout_s` bounds its beginning. Warns if those who leave for good could hand over what
-        they have, or have the last copies of something.
+        they have, or may have the last copies of something.
         """
         if wanted.gives_up:
             cost = self.cost(wanted)

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
 
 import mmh3
 import msgspec
 
-from kvctl.cluster.observe.node_commands import ANSWER_TIMEOUT_S, NodeCommands
-from kvctl.errors import ClusterUnreachableError, ContradictionError
+from kvctl.errors import ContradictionError
 from kvctl.output.text.name_lists import split_list
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.data_centers import no_such_center
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.ownership.ring.partition_map import PartitionMap
-from kvctl_node.protocol.admin_messages import CHANGES, ChangeRequest, ChangesAnswer, NewMember
-from kvctl_node.protocol.client_messages import ClientDescribe, Description
+from kvctl_node.protocol.admin_messages import ChangeRequest, NewMember
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,73 +133,3 @@ def reweighing(config: ClusterConfig, capacities: Mapping[str, float]) -> Wanted
     for name, capacity in capacities.items():
         msgspec.structs.replace(config.node(name), capacity=capacity).validate()
     return WantedChange(capacities=dict(capacities))
-
-
-# ------------------------------------------------------------------ giving up
-# What it costs to give members up: the last copies may be on their disks.
-#
-# Until the owners of a partition have changed, reads go to the old ones. So while something moves,
-# new owners do not count, though they may hold some of it already: the cost is never told too low.
-
-
-class Cost(NamedTuple):
-    """What giving up some members means."""
-
-    running: tuple[str, ...] = ()
-    """Those of them that answer, and could hand over what they have."""
-    partitions: int = 0
-    """How many partitions keep no copy."""
-    of: int = 0
-    """How many partitions there are."""
-    keys: int | None = 0
-    """About how many keys are in them; None if nobody can say."""
-
-    def warnings(self) -> Iterator[str]:
-        """What a person should know before."""
-        if self.partitions:
-            keys = "" if self.keys is None else f", with about {self.keys} keys"
-            yield f"no copy is left of {self.partitions} of {self.of} partitions{keys}."
-
-    def needless(self, option: str) -> str:
-        """Who need not be given up, as `option` says, "" if nobody."""
-        if not self.running:
-            return ""
-        verb, whose = ("is", "its") if len(self.running) == 1 else ("are", "their")
-        return (
-            f"{', '.join(self.running)} {verb} running; without {option} {whose} data moves first."
-        )
-
-
-def cost_of(nodes: NodeCommands, names: Collection[str]) -> Cost:
-    """What it costs to give these members up. Raises `ClusterUnreachableError`.
-
-    Without any other member that answers, only who is running is known; then nothing can begin.
-    """
-    answers = nodes.told(CHANGES)
-    running = tuple(name for name in names if name in answers)
-    staying = {name: answer for name, answer in answers.items() if name not in names}
-    if not staying:
-        return Cost(running)
-    newest = max(staying, key=lambda name: staying[name].epoch)
-    asked = {newest: ClientDescribe(0)}
-    reply = nodes.connections.ask(asked, timeout_s=ANSWER_TIMEOUT_S)[newest]
-    if not isinstance(reply, Description):
-        raise ClusterUnreachableError(
-            f"{newest} does not say who owns what.", hint="kvctl status shows why."
-        )
-    ring = PartitionMap.from_document(reply.ring)
-    without_copy = partitions_without(ring, {*names, *staying[newest].lost})
-    return Cost(running, without_copy, ring.partitions, _keys_in(without_copy, staying))
-
-
-def partitions_without(ring: PartitionMap, lost: Collection[str]) -> int:
-    """How many partitions have no owner but these."""
-    return sum(set(row) <= set(lost) for row in ring.owners)
-
-
-def _keys_in(partitions: int, answers: Mapping[str, ChangesAnswer]) -> int | None:
-    """About how many keys are in so many partitions, if they are like those of the others."""
-    owned = sum(one.owned for one in answers.values())
-    if not partitions or not owned:
-        return None if partitions else 0
-    return round(partitions * sum(one.keys for one in answers.values()) / owned)

@@ -6,11 +6,11 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
+from kvctl.cluster.members.giving_up import partitions_without
 from kvctl.cluster.members.wanted import (
     WantedChange,
     joining,
     leaving,
-    partitions_without,
     replacing,
 )
 from kvctl.cluster.observe.changes import changes_document

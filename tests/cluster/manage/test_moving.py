@@ -47,6 +47,12 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
         cluster.remove_node("n3", lost=True)
         waiting.result()  # not for who left meanwhile
 
+        cluster.kill("n2")  # it had the casting vote, so n4 cannot decide
+        by_force = leaving(cluster.config, ["n2"], gives_up=True, by_force=True)
+        cluster.members.carry_out(by_force, timeout_s=30)
+        assert cluster.nodes == ("n4",)
+        assert cluster.client().get("0-0").found
+
 
 def test_up_tidies_up_after_commands_that_were_killed_amid_a_change() -> None:
     with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:

@@ -12,8 +12,9 @@ from msgspec import Struct
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import known_centers, known_nodes
 from kvctl.cli.parameters import Between, Names
+from kvctl.cluster.members.giving_up import Cost
 from kvctl.cluster.members.members import MOVE_TIMEOUT_S, Members
-from kvctl.cluster.members.wanted import Cost, WantedChange, joining, leaving, replacing, reweighing
+from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing, reweighing
 from kvctl.cluster.processes.foreground import ended_like_interrupts
 from kvctl.errors import AlreadyRunningError, ContradictionError, ExitCode, NameTakenError
 from kvctl.output.documents.cluster import ChangesDocument, PlanDocument

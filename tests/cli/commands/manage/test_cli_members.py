@@ -7,8 +7,8 @@ from typing import NoReturn
 
 import pytest
 
+from kvctl.cluster.members.giving_up import Cost
 from kvctl.cluster.members.members import Members
-from kvctl.cluster.members.wanted import Cost
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer, PlanAnswer, ShareChange
 from tests.cli.cli_run import Command
