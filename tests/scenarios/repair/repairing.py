@@ -88,6 +88,12 @@ def wipe(cluster, name):
     cluster.start(name)
 
 
+def say(cluster, sender, receiver, *messages):
+    """These messages arrive, as if the sender had just sent them."""
+    cluster.network.send(sender, receiver, cluster.node(sender).ring_epoch, list(messages), b"")
+    cluster.run_for(1)
+
+
 def losing(receiver, *kinds):
     """A tap that loses messages of these kinds to one node."""
     return lambda _, to, message: not (to == receiver and isinstance(message, kinds))

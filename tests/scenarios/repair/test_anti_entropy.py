@@ -24,11 +24,13 @@ from tests.scenarios.repair.repairing import (
     BY_COMMAND_ONLY,
     admin,
     compare,
+    damage,
     events,
     fill,
     finished_row,
     losing,
     repair,
+    say,
     store,
     version,
     watch,
@@ -203,6 +205,32 @@ def test_a_comparison_survives_lost_messages_and_ends_when_the_peer_dies():
     assert row["state"] == "interrupted" and row["reason"] == "n2 cannot be reached"
     row = compare(cluster, "n1", "n2")
     assert row["state"] == "interrupted" and row["last_success_ms"] is not None
+
+
+def test_damage_that_comes_to_light_while_keys_are_listed_is_told_at_the_end():
+    """Else the asker would count it as whole, though it never got the damaged key."""
+    cluster = VirtualCluster(3, repair=BY_COMMAND_ONLY)
+    store(cluster, "n2", "k", version(b"v"))
+    cluster.run_for(1)
+    damage(cluster, "n2", "k")
+    answers = watch(cluster, MerkleReply)
+    repair(cluster, "n1", "n2")
+    assert answers[-1][2].unproven == (cluster.ring.partition_of(b"k"),)
+
+
+@pytest.mark.parametrize(
+    "nonsense",
+    [
+        MerkleQuery(1, 9, (), b"", 2**60),
+        MerkleQuery(1, MerkleLevel.GROUP, (), b"short", 2**60),
+        MerkleKeys(1, 10**6, 1, b"", None, (), 2**60),
+        RepairKeys(1, ((b"bad", b"no object", b""),), 2**60),
+    ],
+)
+def test_a_message_without_sense_is_refused_and_takes_no_other_along(cluster, nonsense):
+    say(cluster, "n1", "n2", nonsense, RepairKeys(2, ((b"k", version(b"v"), b""),), 2**60))
+    assert [one["peer"] for one in events(cluster, "message_refused")] == ["n1"]
+    assert (cluster.copies("bad")["n2"], cluster.copies("k")["n2"]) == (None, version(b"v"))
 
 
 # ------------------------------------------------------------------ in the background

@@ -135,12 +135,14 @@ def test_a_node_with_too_many_damaged_records_rebuilds_itself():
     for key in keys:
         cluster.put("n1", key, "v1", w=3)
     cluster.isolate(["n3"])
+    cluster.run_for(6)  # with too few owners in reach, damage is not given up as a whole
     damage(cluster, "n1", *keys)
     for key in keys:
         assert isinstance(cluster.put("n1", key, "v2", kind=PutKind.BLIND, w=1), PutDone)
     cluster.kill("n1")
     cluster.start("n1")
     replica = cluster.node("n1").parts.replica
+    assert cluster.node("n1").parts.filling.loss == "too many of its records were damaged"
     assert replica.unproven and len(replica.doubted) <= DOUBTED_MAX
     cluster.heal()
     assert cluster.run_until(lambda: not replica.unproven and not replica.doubted, 60)

@@ -14,12 +14,14 @@ from kvctl_node.protocol.repair_messages import (
     ReapDone,
     ReapOrder,
     ReapQuestion,
+    RepairKeys,
 )
 from tests.scenarios.answers import values
 from tests.scenarios.repair.repairing import (
     events,
     everywhere,
     place_of,
+    say,
     store,
     version,
     watch,
@@ -94,7 +96,7 @@ def test_a_key_created_again_after_the_reap_repeats_no_dot_and_survives_late_cop
 
 
 @pytest.mark.slow
-def test_a_second_copy_of_a_delivered_hint_that_comes_after_the_reap_is_refused():
+def test_a_second_copy_of_a_hint_or_a_repair_that_comes_after_the_reap_is_refused():
     cluster = cluster_of(5, mode="sloppy")
     primaries = list(cluster.copies("k"))
     cluster.kill(primaries[2])
@@ -113,9 +115,9 @@ def test_a_second_copy_of_a_delivered_hint_that_comes_after_the_reap_is_refused(
     cluster.run_for(2)
     cluster.put(primaries[0], "k", None, w=3)
     assert cluster.run_until(lambda: reaped(cluster, "k"), 120)
-    sender, receiver, message = repeated[0]
-    cluster.network.send(sender, receiver, cluster.node(sender).ring_epoch, [message], b"")
-    cluster.run_for(2)
+    sender, receiver, hint = repeated[0]
+    say(cluster, sender, receiver, hint)
+    say(cluster, sender, receiver, RepairKeys(1, ((b"k", hint.content, b""),), hint.deadline_ms))
     assert reaped(cluster, "k")
     assert values(cluster.get(primaries[2], "k", r=1)) == []
 
@@ -222,6 +224,5 @@ def test_an_order_drops_nothing_but_an_old_tombstone_that_is_still_the_same():
     keys += [(key.encode(), digest_at(cluster, "n2", key)) for key in ("alive", "young")]
     order = ReapOrder(1, tuple(keys), cluster.now.wall_ms + 1000)
     answers = watch(cluster, ReapDone)
-    cluster.network.send("n1", "n2", cluster.node("n1").ring_epoch, [order], b"")
-    cluster.run_for(1)
+    say(cluster, "n1", "n2", order)
     assert [one.dropped for _, _, one in answers] == [(True, False, False, False)]

@@ -2,7 +2,6 @@
 
 import pytest
 
-from kvctl.lab.memory_storage_engine import MemoryStorageEngine
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.causality.siblings import decode_object
 from kvctl_node.errors import FailureKind
@@ -12,11 +11,18 @@ from kvctl_node.protocol.client_messages import (
     PutDone,
     PutKind,
     RepairMode,
-    ScanDone,
 )
-from kvctl_node.protocol.peer_messages import Forward, ReplicaGetReply, ReplicaPut, ReplicaPutAck
+from kvctl_node.protocol.peer_messages import (
+    Forward,
+    ForwardReply,
+    ReplicaGetReply,
+    ReplicaPut,
+    ReplicaPutAck,
+    ReplicaRefused,
+)
 from kvctl_node.protocol.repair_messages import HandoffPut
 from tests.scenarios.answers import token_of, values
+from tests.scenarios.repair.repairing import say, watch
 
 
 def test_a_put_is_read_back_through_every_node():
@@ -165,6 +171,22 @@ def test_a_forwarded_put_whose_target_is_silent_is_left_to_its_client():
     again = cluster.put_request("k", "v", client=9, sequence=1, attempt=1)
     cluster.send(outsider, again)
     assert isinstance(cluster.answer(again.id), PutDone)
+
+
+def test_a_forwarded_put_that_reaches_a_later_life_of_its_target_is_refused():
+    """It may be a second copy of a message that the earlier life has answered."""
+    cluster = VirtualCluster(5)
+    cluster.run_for(2)
+    outsider = next(name for name in cluster.hosts if name not in cluster.copies("k"))
+    forwards = watch(cluster, Forward)
+    cluster.put(outsider, "k", "v")
+    [(_, target, forward)] = forwards
+    cluster.kill(target)
+    cluster.start(target)
+    cluster.run_for(1)
+    answers = watch(cluster, ReplicaRefused, ForwardReply)
+    say(cluster, outsider, target, forward)
+    assert [type(one) for _, _, one in answers] == [ReplicaRefused]
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -319,48 +341,6 @@ def loses_writes_to(cluster, node):
     )
 
 
-def scan_all(cluster, via, *, limit):
-    from kvctl_node.protocol.client_messages import ClientScan
-
-    found, partition, key = {}, 0, b""
-    while partition >= 0:
-        number = 10_000_000 + len(cluster.replies)
-        deadline_ms = cluster.now.wall_ms + 5000
-        cluster.send(via, ClientScan(number, partition, key, b"", limit, deadline_ms))
-        page = cluster.answer(number)
-        assert isinstance(page, ScanDone), page
-        for name, content in page.entries:
-            assert name not in found
-            found[name] = [s.value for s in decode_object(content).siblings]
-        assert (page.next_partition, page.next_key) > (partition, key) or page.next_partition == -1
-        partition, key = page.next_partition, page.next_key
-    return found
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("limit", [1, 7, 512])
-def test_a_scan_finds_every_key_once_also_with_a_node_down(limit):
-    cluster = VirtualCluster(5)
-    for number in range(60):
-        cluster.put("n1", f"k{number}", f"v{number}")
-    cluster.put("n1", "k7", None)
-    expected = {b"k%d" % n: [b"v%d" % n] for n in range(60) if n != 7}
-    assert scan_all(cluster, "n2", limit=limit) == expected
-    cluster.kill("n4")
-    cluster.run_for(0.1)
-    assert scan_all(cluster, "n3", limit=limit) == expected
-
-
-def test_a_scan_without_r_owners_of_a_partition_is_unavailable():
-    cluster = VirtualCluster(5)
-    cluster.kill("n4")
-    cluster.kill("n5")
-    cluster.run_for(0.1)
-    reply = cluster.scan("n1")
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
-    assert isinstance(cluster.scan("n1", r=1), ScanDone)
-
-
 def test_the_copy_of_a_rebuilding_replica_is_merged_but_does_not_count():
     cluster = VirtualCluster(3)
     loses_writes_to(cluster, "n2")
@@ -379,27 +359,3 @@ def test_the_copy_of_a_rebuilding_replica_is_merged_but_does_not_count():
     cluster.start("n1")
     cluster.run_for(1)
     assert sorted(values(cluster.get("n2", "k", r=2))) == ["new", "old"]
-
-
-def test_a_scan_for_conflicts_reads_no_other_keys(monkeypatch: pytest.MonkeyPatch):
-    cluster = VirtualCluster(3)
-    for number in range(50):
-        cluster.put("n1", f"calm{number}", "v", w=3)
-    for key in ("torn", "rent", "settled"):
-        cluster.put("n1", key, "one", kind=PutKind.BLIND, w=3)
-        cluster.put("n1", key, "two", kind=PutKind.BLIND, w=3)
-    cluster.put("n1", "settled", "three", w=3)
-    cluster.run_for(2)  # the trees are built
-
-    def scanned(*_: object, **__: object) -> None:
-        raise AssertionError("a scan for conflicts reads every record")
-
-    monkeypatch.setattr(MemoryStorageEngine, "scan", scanned)
-    page = cluster.scan("n2", conflicts_only=True)
-    assert isinstance(page, ScanDone)
-    assert {key for key, _ in page.entries} == {b"torn", b"rent"}
-    assert page.next_partition == -1
-    first = cluster.scan("n2", conflicts_only=True, limit=1)
-    assert isinstance(first, ScanDone)
-    assert len(first.entries) == 1 and first.next_partition >= 0
-    assert cluster.scan("n2", conflicts_only=True, prefix="re").entries[0][0] == b"rent"

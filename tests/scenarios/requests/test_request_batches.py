@@ -27,9 +27,11 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaPut,
     ReplicaPuts,
 )
+from kvctl_node.replication.replica.renewed_copies import TOGETHER_MIN
 from kvctl_node.requests import request_batch
 from tests.scenarios.answers import values
 from tests.scenarios.frames import KEYS, Tap, ask, gets, in_flight, puts, write_behind_back
+from tests.scenarios.repair.repairing import damage
 
 
 def test_puts_and_gets_of_a_frame_travel_in_one_message_to_each_replica(
@@ -101,6 +103,23 @@ def test_where_a_copy_is_doubted_no_get_of_the_frame_counts_it_as_evidence(
     assert isinstance(doubted, Failed)
     assert doubted.kind == FailureKind.UNAVAILABLE
     assert isinstance(sound, GetDone)
+
+
+def test_a_damaged_copy_is_no_evidence_for_a_get_of_a_frame(cluster: VirtualCluster) -> None:
+    ask(cluster, *puts(cluster, *KEYS, w=3))
+    cluster.isolate(["n3"])
+    damage(cluster, "n1", KEYS[0])
+    damage(cluster, "n2", KEYS[1])
+    answers = ask(cluster, *gets(cluster, *KEYS[:3]))
+    assert [type(one) for one in answers] == [Failed, Failed, GetDone]
+
+
+def test_a_frame_of_overwrites_that_comes_twice_is_applied_once(cluster: VirtualCluster) -> None:
+    keys = [f"k{number}" for number in range(TOGETHER_MIN)]
+    frame = puts(cluster, *keys, value="old")
+    for requests in (frame, puts(cluster, *keys, value="new"), frame):
+        ask(cluster, *requests)
+    assert values(cluster.get("n1", "k0", r=3)) == ["new of k0"]
 
 
 def test_while_somebody_watches_every_request_of_a_frame_is_told_of(

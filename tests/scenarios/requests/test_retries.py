@@ -6,9 +6,11 @@ from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.causality.siblings import decode_context
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind, ScanDone
+from kvctl_node.protocol.peer_messages import ReplicaPut
 from kvctl_node.protocol.repair_messages import HandoffPut
 from tests.contexts import includes
 from tests.scenarios.answers import values
+from tests.scenarios.repair.repairing import losing
 from tests.simulation.options import TIMING
 
 
@@ -37,8 +39,11 @@ def test_a_retry_of_a_put_that_was_overwritten_since_does_not_bring_it_back():
     assert values(cluster.get("n1", "k")) == ["new"]
 
 
-def test_a_delayed_first_attempt_whose_retry_was_overwritten_does_not_bring_its_value_back():
+@pytest.mark.parametrize("unaware", ["", "n1"])
+def test_a_delayed_first_attempt_whose_retry_was_overwritten_does_not_bring_its_value_back(unaware):
+    """A coordinator that has missed both stores it, and takes it back when the others report."""
     cluster = VirtualCluster(3)
+    cluster.tap = losing(unaware, ReplicaPut, HandoffPut)
     first = cluster.put_request("k", "old", client=9, sequence=1)
     retry = cluster.put_request("k", "old", client=9, sequence=1, attempt=1)
     cluster.send("n2", retry)
@@ -46,7 +51,7 @@ def test_a_delayed_first_attempt_whose_retry_was_overwritten_does_not_bring_its_
     cluster.put("n2", "k", "new")
     cluster.send("n1", first)
     assert isinstance(cluster.answer(first.id), PutDone)
-    assert values(cluster.get("n3", "k")) == ["new"]
+    assert values(cluster.get("n3", "k", r=3)) == ["new"]
 
 
 def test_a_scan_does_not_show_a_first_attempt_whose_retry_was_deleted():

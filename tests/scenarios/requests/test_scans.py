@@ -1,0 +1,96 @@
+"""Scans through the coordinators of a virtual cluster: no page leaves a key out silently."""
+
+import pytest
+
+from kvctl.lab.memory_storage_engine import MemoryStorageEngine
+from kvctl.lab.virtual_cluster import VirtualCluster, done
+from kvctl_node.causality.siblings import decode_object
+from kvctl_node.config.data_centers import Level
+from kvctl_node.errors import FailureKind
+from kvctl_node.protocol.client_messages import ClientScan, Failed, PutKind, ScanDone
+from kvctl_node.protocol.peer_messages import ReplicaScanReply
+from tests.scenarios.members.steered_moves import KEY, Stage
+
+
+def scan_all(cluster, via, **options):
+    found, place = {}, (0, b"")
+    while place[0] >= 0:
+        page = done(cluster.scan(via, place, **options), ScanDone)
+        for name, content in page.entries:
+            assert name not in found
+            found[name] = [s.value for s in decode_object(content).siblings]
+        assert (page.next_partition, page.next_key) > place or page.next_partition == -1
+        place = page.next_partition, page.next_key
+    return found
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("limit", [1, 7, 512])
+def test_a_scan_finds_every_key_once_also_with_a_node_down(limit):
+    cluster = VirtualCluster(5)
+    for number in range(60):
+        cluster.put("n1", f"k{number}", f"v{number}")
+    cluster.put("n1", "k7", None)
+    expected = {b"k%d" % n: [b"v%d" % n] for n in range(60) if n != 7}
+    assert scan_all(cluster, "n2", limit=limit) == expected
+    cluster.kill("n4")
+    cluster.run_for(0.1)
+    assert scan_all(cluster, "n3", limit=limit) == expected
+
+
+@pytest.mark.parametrize("take_away", [VirtualCluster.kill, VirtualCluster.pause])
+def test_a_scan_without_r_owners_of_a_partition_is_unavailable(take_away):
+    cluster = VirtualCluster(5)
+    take_away(cluster, "n4")
+    take_away(cluster, "n5")
+    cluster.run_for(0.1)
+    reply = cluster.scan("n1")
+    assert cluster.time_s < 0.3 + cluster.config.timing.replica_timeout_ms / 1000
+    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+    assert isinstance(cluster.scan("n1", r=1), ScanDone)
+
+
+def test_a_scan_for_conflicts_reads_no_other_keys(monkeypatch: pytest.MonkeyPatch):
+    cluster = VirtualCluster(3)
+    for number in range(50):
+        cluster.put("n1", f"calm{number}", "v", w=3)
+    for key in ("torn", "rent", "settled"):
+        cluster.put("n1", key, "one", kind=PutKind.BLIND, w=3)
+        cluster.put("n1", key, "two", kind=PutKind.BLIND, w=3)
+    cluster.put("n1", "settled", "three", w=3)
+    cluster.run_for(2)  # the trees are built
+
+    def scanned(*_: object, **__: object) -> None:
+        raise AssertionError("a scan for conflicts reads every record")
+
+    monkeypatch.setattr(MemoryStorageEngine, "scan", scanned)
+    page = cluster.scan("n2", conflicts_only=True)
+    assert isinstance(page, ScanDone)
+    assert {key for key, _ in page.entries} == {b"torn", b"rent"}
+    assert page.next_partition == -1
+    first = cluster.scan("n2", conflicts_only=True, limit=1)
+    assert isinstance(first, ScanDone)
+    assert len(first.entries) == 1 and first.next_partition >= 0
+    assert cluster.scan("n2", conflicts_only=True, prefix="re").entries[0][0] == b"rent"
+
+
+def test_a_local_scan_needs_a_majority_of_its_own_center_and_nobody_else():
+    cluster = VirtualCluster(dc="aaabbb")
+    cluster.put("n1", "k", "v")
+    for name in ("n3", "n4", "n5", "n6"):
+        cluster.kill(name)
+    assert scan_all(cluster, "n1", r=Level.LOCAL) == {b"k": [b"v"]}
+    cluster.kill("n2")
+    assert isinstance(cluster.scan("n1", r=Level.LOCAL), Failed)
+
+
+def test_a_page_under_way_when_owners_change_is_read_again():
+    stage = Stage()
+    cluster = stage.cluster
+    cluster.put(stage.c, KEY, "v")
+    stage.lose(ReplicaScanReply, to=[stage.c])
+    cluster.send(stage.c, ClientScan(9000, 0, b"", b"", 64, cluster.now.wall_ms + 5000))
+    cluster.run_for(0.01)
+    stage.lose((), to=[])
+    stage.learn(stage.pending)
+    assert KEY.encode() in dict(done(cluster.answer(9000), ScanDone).entries)
