@@ -141,11 +141,6 @@ class VirtualCluster(VirtualHosts):
         return self.network.cut
 
     @property
-    def lost(self) -> int:
-        """Messages lost so far."""
-        return self.network.lost
-
-    @property
     def latency_s(self) -> tuple[float, float]:
         """Bounds of the delay of a frame."""
         return self.network.latency_s

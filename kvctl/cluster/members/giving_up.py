@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from kvctl.cluster.observe.node_commands import ANSWER_TIMEOUT_S, NodeCommands
 from kvctl.errors import ClusterUnreachableError
+from kvctl.output.text.counts import counted
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Level, majority
 from kvctl_node.ownership.ring.partition_map import PartitionMap
@@ -38,7 +39,7 @@ class Cost(NamedTuple):
     def warnings(self) -> Iterator[str]:
         """What a person should know before."""
         if self.partitions:
-            keys = "" if self.keys is None else f", with about {self.keys} keys"
+            keys = "" if self.keys is None else f", with about {counted(self.keys, 'key')}"
             yield f"no copy is left of {self.partitions} of {self.of} partitions{keys}."
         if self.enough_for_writes:
             yield (

@@ -22,6 +22,7 @@ from kvctl.dashboard.view.questions.event_words import ABSENCE, incidents, membe
 from kvctl.dashboard.view.questions.merkle_descent import Level, LevelSeen, Pair, TreePosition
 from kvctl.dashboard.view.questions.sibling_clocks import common_past
 from kvctl.output.text.cells import cut_middle, steady
+from kvctl.output.text.counts import counted
 from kvctl.output.text.durations import format_duration
 from kvctl.output.text.node_names import listed_names, natural_order, still_run
 from kvctl_node import VERSION
@@ -255,4 +256,4 @@ def _merged(pair: Pair, ring: PartitionMap, repair: NodeEvent | None) -> Iterato
         yield f"{name} was found at {at} in this way: {way} differed; then it was merged."
     more = int(repair.fields.get("count", len(names))) - len(names[:KEYS_NAMED_MAX])
     if more > 0:
-        yield f"{more} more {'key was' if more == 1 else 'keys were'} merged then."
+        yield f"{counted(more, 'more key was', 'more keys were')} merged then."

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 
+from kvctl.output.text.counts import counted
 from kvctl.output.text.escaping import printable
 from kvctl_node.causality.siblings import decode_object
 from kvctl_node.membership.digest import decode_digest
@@ -246,8 +247,7 @@ def _hashes_text(message: repairs.MerkleQuery) -> str:
     count, level = len(message.hashes) // HASH_BYTES, MerkleLevel(message.level)
     if level is MerkleLevel.ROOT:
         return "the root"
-    one, many = _LEVELS[level]
-    return f"{count} {one if count == 1 else many}"
+    return counted(count, *_LEVELS[level])
 
 
 def _copies_words(message: Any) -> tuple[str, str]:

@@ -7,7 +7,8 @@ people and their tools wrote.
 * `command_lines`: commands shown in hints, which work when pasted. `shell_words`: how a shell reads
   them.
 * `node_names`: their natural order, and many of them in a few words. `name_lists`: `n1,n2`.
-* `durations`: `200ms`, `5s`, `1h30m`. `rotated_lines`: reads a log that is being rotated.
+* `durations`: `200ms`, `5s`, `1h30m`. `counts`: `1 key`, `2 keys`.
+* `rotated_lines`: reads a log that is being rotated.
 * `json_texts`: the objects of a stream of JSON, however it is laid out.
 * `manual_pages`: the pages of the manual, and parts of them.
 """

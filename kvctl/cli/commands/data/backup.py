@@ -22,6 +22,7 @@ from kvctl.cluster.replicas.records.backups import (
 from kvctl.errors import ExitCode
 from kvctl.output.terminal.output import Table
 from kvctl.output.terminal.progress import Progress
+from kvctl.output.text.counts import counted
 from kvctl.output.text.escaping import command as command_words
 
 
@@ -86,7 +87,7 @@ def restore(
     if code := exit_code(restorer):
         return code
     if replace:
-        run.out.note(f"deleted, as the backup lacks them: {deleted} keys.")
+        run.out.note(f"deleted, as the backup lacks them: {counted(deleted, 'key')}.")
     made_at = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(summary.made_at_s))
     run.out.note(f"this is {summary.cluster} as it was at {made_at}.")
     return ExitCode.DONE

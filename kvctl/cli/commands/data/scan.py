@@ -8,6 +8,7 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, Limit, Prefix, ReadQuorum, Via
 from kvctl.errors import ConflictError
 from kvctl.output.terminal.output import one_line
+from kvctl.output.text.counts import counted
 
 _CONFLICTS_NAMED = 10
 """Keys with siblings that a scan warns of one by one; then it only counts them."""
@@ -53,7 +54,7 @@ def scan(
         shown = prefix.decode(errors="replace")
         run.out.told(f"no key begins with {shown}." if prefix else "no key is stored.")
     if conflicts:
-        keys = "1 key has" if conflicts == 1 else f"{conflicts:,} keys have"
+        keys = counted(conflicts, "key has", "keys have")
         raise ConflictError(
             f"{keys} conflicting versions; everything was listed.",
             hint="kvctl conflicts lists them with their versions.",

@@ -19,6 +19,7 @@ from kvctl.cluster.processes.foreground import ended_like_interrupts
 from kvctl.errors import AlreadyRunningError, ContradictionError, ExitCode, NameTakenError
 from kvctl.output.documents.cluster import ChangesDocument, PlanDocument
 from kvctl.output.terminal.output import Document, OutputFormat, Table
+from kvctl.output.text.counts import counted
 from kvctl.output.text.durations import format_duration
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
@@ -283,7 +284,7 @@ def _show_plan(
     show: Callable[[Document, Table], None],
 ) -> None:
     rows = [(name, f"{one.before:.1%}", f"{one.after:.1%}") for name, one in plan.shares.items()]
-    title = f"{plan.moves} replicas move, about {plan.keys} keys"
+    title = f"{plan.moves} replicas move, about {counted(plan.keys, 'key')}"
     if run.out.format is OutputFormat.PLAIN:
         run.out.note(f"{title}.")
     partitions, keys = (cost.partitions, cost.keys) if cost else (0, 0)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from kvctl.output.documents.cluster import GossipDocument, RingDocument
 from kvctl.output.documents.replication import HintsDocument
 from kvctl.output.text.command_lines import kvctl_command
+from kvctl.output.text.counts import counted
 from kvctl.output.text.durations import format_duration
 from kvctl_node.config import QuorumConfig
 from kvctl_node.ownership.ring.key_hash import hash_of
@@ -184,7 +185,7 @@ def explain_hints(document: HintsDocument) -> Iterator[str]:
     for queue in document.queues:
         held = ", and delivery is on hold (kvctl hints release)" if queue.held else ""
         yield (
-            f"{queue.holder} keeps {_count(queue.count, 'write')} for {queue.target}, the oldest "
+            f"{queue.holder} keeps {counted(queue.count, 'write')} for {queue.target}, the oldest "
             f"for {format_duration(max(queue.oldest_ms, 1) / 1000)}{held}."
         )
     if not document.queues:
@@ -216,8 +217,8 @@ def _is_mostly_hashes(row: ComparisonRow) -> bool:
 
 def _found(row: ComparisonRow) -> str:
     """Pairs are repaired at the same time, so one may find mended what it saw differ."""
-    leaves = _count(row.leaves_differing, "leaf", "leaves")
-    keys = _count(row.keys_differing, "key")
+    leaves = counted(row.leaves_differing, "leaf", "leaves")
+    keys = counted(row.keys_differing, "key")
     if not row.keys_differing:
         same = f" hold the same in {row.partitions} partitions"
         mended = f"; {leaves} differed at first, but others had mended the keys meanwhile"
@@ -238,7 +239,3 @@ def _cost(row: ComparisonRow) -> str:
     saved = 1 - row.bytes / row.full_copy_bytes
     share = f"{saved:.1%}" if saved < 0.999 else "more than 99.9%"  # never all of it
     return f"{sent}, where a full copy takes {row.full_copy_bytes:,}: {share} saved"
-
-
-def _count(number: int, one: str, many: str = "") -> str:
-    return f"{number:,} {one if number == 1 else many or one + 's'}"

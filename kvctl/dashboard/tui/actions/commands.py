@@ -21,6 +21,7 @@ from kvctl.dashboard.tui.actions.requests import REQUEST_TIMEOUT_S, write
 from kvctl.dashboard.view.picture.observation import ProcessWord
 from kvctl.dashboard.view.picture.state import ClusterView
 from kvctl.output.text.command_lines import command_words
+from kvctl.output.text.counts import counted
 from kvctl.output.text.name_lists import split_list
 from kvctl.output.text.node_names import listed_names
 from kvctl_node.errors import InvalidRequestError
@@ -158,7 +159,7 @@ def _heal(_: ClusterView, fault_id: str = "") -> Action:
         lifted = len(cluster.heal(fault_id))
         if not lifted:
             return ActionResult("no fault is in force.")
-        words = f"{lifted} fault{'' if lifted == 1 else 's'} lifted."
+        words = f"{counted(lifted, 'fault')} lifted."
         return ActionResult(words, final="X cuts the network again")
 
     return Action(command_words("heal", [fault_id] if fault_id else []), perform)
@@ -258,7 +259,7 @@ def _handoff(view: ClusterView, *nodes: str) -> Action:
     def perform(cluster: Cluster) -> ActionResult:
         count = cluster.replicas.push_hints(*holders).total
         waits = f" Those for {listed_names(away)} wait for a connection." if away else ""
-        return ActionResult(f"{count} hint{'' if count == 1 else 's'} to push.{waits}")
+        return ActionResult(f"{counted(count, 'hint')} to push.{waits}")
 
     return Action(command_words("handoff", holders), perform)
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from kvctl.cluster.members import wanted
 from kvctl.dashboard.tui.actions.action import Action, ActionResult
 from kvctl.output.text.command_lines import command_words
+from kvctl.output.text.counts import counted
 from kvctl.output.text.node_names import listed_names
 from kvctl_node.protocol.admin_messages import PlanAnswer
 
@@ -71,4 +72,4 @@ def _plan_lines(plan: PlanAnswer) -> tuple[str, ...]:
     named = {text: listed_names(names) for text, names in alike.items()}
     width = max(map(len, named.values()), default=0)
     shares = [f"{names:<{width}} {text}" for text, names in named.items()]
-    return (f"{plan.moves} replicas move, about {plan.keys} keys.", *shares)
+    return (f"{plan.moves} replicas move, about {counted(plan.keys, 'key')}.", *shares)

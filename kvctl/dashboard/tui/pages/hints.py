@@ -14,6 +14,7 @@ from kvctl.dashboard.tui.widgets.tables.fixed_table import Cell, Column, Row, wi
 from kvctl.dashboard.tui.widgets.tables.sorted_table import SortedTable
 from kvctl.dashboard.view.drawing.sparkline import sparkline
 from kvctl.dashboard.view.picture.state import HISTORY_MAX, Condition, HintQueueView
+from kvctl.output.text.counts import counted
 from kvctl.output.text.node_names import natural_order
 
 COLUMNS = (
@@ -80,7 +81,7 @@ class HintsPage(Page):
             # Before there is a queue, one may want to hold what will come.
             return Menu("hints", ["No node keeps writes for another."], [_HOLD, _RELEASE])
         count, target = queue.now.count, queue.now.target
-        told = f"{queue.holder} keeps {count} write{'' if count == 1 else 's'} for {target}."
+        told = f"{queue.holder} keeps {counted(count, 'write')} for {target}."
         choices = [Choice("f", "push them now", "push"), _RELEASE if queue.now.held else _HOLD]
         if target in scene.view.nodes:
             choices += node_choices(scene, target)

@@ -13,6 +13,7 @@ from kvctl.dashboard.view.feeds.feed import FeedKind
 from kvctl.dashboard.view.picture.state import Condition
 from kvctl.dashboard.view.questions.moves import Moves
 from kvctl.output.text.cells import cut_middle, steady, width_of
+from kvctl.output.text.counts import counted
 from kvctl.output.text.durations import format_duration
 
 TRAIL_WIDTH_MIN = 8
@@ -99,10 +100,8 @@ def _moves(moves: Moves, wide: bool) -> Text:
     left = format_duration(max(1, round(moves.left_ms / 1000))) if moves.left_ms else ""
     if not wide:
         return Text(f"moving {left}".rstrip(), "bold")
-    count, thing = moves.keys_left, "key"
-    if not count:
-        count, thing = len(moves.partitions), "partition"
-    what = f"{count} {thing}{'' if count == 1 else 's'}"
+    keys = moves.keys_left
+    what = counted(keys, "key") if keys else counted(len(moves.partitions), "partition")
     return Text(f"moving {what}{left and f', {left} left'}", "bold")
 
 
