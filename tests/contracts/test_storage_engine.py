@@ -52,7 +52,10 @@ def test_which_keys_are_certainly_new_is_known_before_and_after_a_flush(disk: Di
         disk.settle()
 
 
-def test_a_scan_by_prefix_finds_the_keys_that_begin_with_it(disk: Disk) -> None:
+def test_a_scan_by_prefix_finds_the_keys_that_begin_with_it(
+    disk: Disk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl_node.storage.scan.EXAMINED_MIN", 1)  # pages end for their work, too
     keys = [b"", b"a", b"ab", b"a\xff", b"a\xffb", b"a\xff\xff", b"b", b"\xff", b"\xff\xff"]
     places = [(partition, key + b"0" * partition) for partition in range(3) for key in keys]
     for number, place in enumerate(places):
@@ -61,7 +64,7 @@ def test_a_scan_by_prefix_finds_the_keys_that_begin_with_it(disk: Disk) -> None:
             disk.engine.commit()
             disk.flush()
             disk.settle()
-    for prefix in (b"", b"a", b"a\xff", b"aa", b"b", b"\xff", b"\xff\xff\xff"):
+    for prefix in (b"", b"a", b"a\xff", b"aa", b"b", b"b00", b"\xff", b"\xff\xff\xff"):
         for limit in (1, 100):
             found = scan_all(disk.engine, limit=limit, prefix=prefix)
             expected = [place for place in places if place[1].startswith(prefix)]

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from itertools import chain, repeat
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -24,17 +23,6 @@ from tests.unit.client.scripted_node import ScriptedCluster, ScriptedNode
 
 SMALL = WorkloadOptions(seconds=86_400, warm_up_s=0, keys=64, in_flight=16, run=0x2A)
 REQUESTS = 300
-
-
-@pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[ScriptedCluster]:
-    """Three scripted nodes."""
-    scripted = ScriptedCluster(tmp_path)
-    scripted.start()
-    try:
-        yield scripted
-    finally:
-        scripted.stop()
 
 
 def preloaded(cluster: ScriptedCluster, **changes: object) -> WorkloadClient:

@@ -1,4 +1,4 @@
-"""A cluster of scripted nodes for each test."""
+"""A cluster of scripted nodes for each test of a client."""
 
 from __future__ import annotations
 
