@@ -12,7 +12,7 @@ from kvctl.lab.virtual_hosts import Host, VirtualHosts
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.node import Node
 from kvctl_node.ownership.ring.key_hash import partition_of
-from kvctl_node.ownership.topology.cluster_map import ClusterMap
+from kvctl_node.ownership.topology.cluster_map import ClusterMap, is_quorum
 from kvctl_node.ownership.topology.founding import founding_map
 from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.protocol.admin_messages import NewMember
@@ -77,6 +77,11 @@ class JudgedHosts(VirtualHosts):
     def _newest_map(self) -> ClusterMap:
         return max((self._map_at(name) for name in self.hosts), key=lambda one: one.epoch)
 
+    def _can_decide(self) -> bool:
+        """Whether enough voters have their disks. If not, a vote is open until a person acts."""
+        disks = {host.node.identity.storage_uuid for host in self.hosts.values() if host.node}
+        return is_quorum(self._newest_map(), disks)
+
     def _map_at(self, name: str) -> ClusterMap:
         """The newest map that a node knows, running or not."""
         node = self.hosts[name].node
@@ -104,7 +109,8 @@ class JudgedHosts(VirtualHosts):
             if missed:
                 return b"", f"{name} cannot reach {sorted(missed)}"
             agreement = host.node.parts.agreement
-            is_asked = agreement.wish is not None or agreement.acceptor.vote.document
+            is_voting = agreement.acceptor.vote.document and self._can_decide()
+            is_asked = agreement.wish is not None or is_voting
             if is_asked or agreement.chain.newest.has_work or host.node.parts.ring.moving:
                 return b"", f"partitions move, says {name}"
             if host.node.parts.replica.unproven:
