@@ -119,6 +119,23 @@ def test_a_delete_between_the_rounds_of_an_overwrite_is_not_undone():
     assert values(cluster, "k") == {None}
 
 
+def test_an_overwrite_that_is_superseded_between_its_rounds_leaves_the_rest_to_its_successor():
+    """If that fails, an older value stays as a sibling. Ending it without a dot could lose both."""
+    cluster = VirtualCluster(3, latency_s=(0.05, 0.05))
+    cluster.cut.update({("n1", "n3"), ("n2", "n3")})
+    cluster.put("n1", "k", "older")
+    cluster.heal()
+    overwrite = cluster.put_request("k", "superseded", client=1)
+    cluster.send("n3", overwrite)
+    cluster.run_for(0.06)
+    cluster.cut.update({("n3", "n1"), ("n3", "n2")})
+    assert isinstance(cluster.put("n3", "k", "successor", client=2), Failed)
+    assert isinstance(cluster.answer(overwrite.id), PutDone)
+    cluster.heal()
+    assert cluster.run_until(lambda: len(set(cluster.copies("k").values())) == 1)
+    assert values(cluster, "k") == {b"older", b"successor"}
+
+
 def test_an_overwrite_that_cannot_know_what_it_replaces_is_indeterminate_in_strict_mode():
     cluster = VirtualCluster(3, w=1, r=3)
     cluster.put("n1", "k", "old", w=3)
