@@ -7,6 +7,7 @@ server from before it joins until after it has left.
 * `members`    the front door: plan, begin, follow, cancel
 * `wanted`     what a person asks for, of whatever kind, as one change
 * `giving_up`  what is lost with members whose disks never return
+* `new_disks`  members that were wiped get their votes back first
 * `beginning`  what it takes until the nodes have agreed to begin, new servers included
 * `settling`   what is no member any more is stopped, and its directory goes
 """

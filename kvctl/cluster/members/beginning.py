@@ -21,6 +21,7 @@ from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.disk.locking import Caller
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle.single_nodes import start_nodes, stop_nodes
+from kvctl.cluster.members.new_disks import new_disks
 from kvctl.cluster.members.settling import discard_node
 from kvctl.cluster.members.wanted import WantedChange
 from kvctl.cluster.observe.ask_nodes import looks
@@ -211,8 +212,9 @@ def force_lost(held: HeldState, nodes: NodeCommands, names: Sequence[str]) -> No
             f"{', '.join(silent) or 'no node'} would be left, and does not answer.",
             hint="start what is to stay, and name all others.",
         )
-    epoch = max(answer.epoch for answer in answers.values())
-    request = LostRequest(names=tuple(names), force_from=epoch)
+    newest = max(answers.values(), key=lambda answer: answer.epoch)
+    disks = new_disks(answers, newest)
+    request = LostRequest(names=tuple(names), force_from=newest.epoch, new_disks=disks)
     nodes.ask(dict.fromkeys(staying, request), LOST)
 
 

@@ -20,6 +20,7 @@ from kvctl.cluster.members.beginning import (
     plan_change,
 )
 from kvctl.cluster.members.giving_up import Cost, cost_of
+from kvctl.cluster.members.new_disks import admit_new_disks
 from kvctl.cluster.members.settling import resume_change, settle
 from kvctl.cluster.members.wanted import WantedChange
 from kvctl.cluster.observe.ask_nodes import looks
@@ -76,6 +77,7 @@ class Members:
 
     def plan(self, wanted: WantedChange) -> PlanAnswer:
         """What a change would move. Raises what the nodes refuse with."""
+        admit_new_disks(self._directory, self._caller)
         with self._nodes() as nodes:
             plan = plan_change(nodes, wanted.request())
         return msgspec.structs.replace(plan, version=wanted.plan_version(plan.version))
@@ -93,6 +95,7 @@ class Members:
         `version`: that of a plan that was looked at. Raises as `beginning.begin_change`, and
         `NameTakenError` if another change took the name of a server that is to join.
         """
+        admit_new_disks(self._directory, self._caller)
         if wanted.gives_up:
             self._give_up_blockers(wanted, timeout_s)
         is_told = False
@@ -207,6 +210,7 @@ class Members:
 
         Raises `InvalidRequestError` if it is too late, or there is none, `WaitTimeoutError`.
         """
+        admit_new_disks(self._directory, self._caller)
         with self._nodes() as nodes:
             answers = nodes.ask_all(CHANGES, NoArguments())
             newest = max(answers, key=lambda name: answers[name].epoch)

@@ -356,6 +356,8 @@ class LostRequest(msgspec.Struct, frozen=True, kw_only=True):
     force_from: int | None = None
     """The epoch of the newest map that is left. Then nobody votes: the members that are left are
     too few, and all of them are asked this. Only for members that were ended for good."""
+    new_disks: dict[str, str] = {}
+    """With `force_from`: members that stay on another disk than the map lists, and its uuid."""
 
 
 class AutoscaleNote(msgspec.Struct, frozen=True, kw_only=True):

@@ -54,6 +54,15 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
         assert cluster.client().get("0-0").found
 
 
+def test_members_can_change_after_most_disks_were_wiped() -> None:
+    with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
+        cluster.client().put("k", "v", w=3)
+        cluster.wipe("n1", "n2")
+        cluster.wait("ready")
+        cluster.remove_node("n3")
+        assert cluster.client().get("k").value == b"v"
+
+
 def test_up_tidies_up_after_commands_that_were_killed_amid_a_change() -> None:
     with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
         new = joining(cluster.config).joining

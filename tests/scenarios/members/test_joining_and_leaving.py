@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import pytest
+
 from kvctl.lab.virtual_cluster import VirtualCluster
-from kvctl_node.errors import FailureKind
+from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.ownership.topology.cluster_map import Phase
-from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer
+from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, ChangesAnswer
 from kvctl_node.protocol.client_messages import ClientSetQuorum, Failed, PutDone
 from kvctl_node.protocol.peer_messages import PeerMessage, PingAck
 from tests.scenarios.answers import values
 from tests.scenarios.members.test_moving import at_rest, newest
+from tests.scenarios.repair.repairing import wipe
 from tests.simulation.options import TIMING
 
 
@@ -158,3 +161,26 @@ def test_those_who_are_left_go_on_without_a_majority_if_a_person_says_so() -> No
     assert newest(cluster, "n1").by_name.keys() == {"n1", "n2"}
     for key in known:
         assert values(cluster.get("n2", key, r=2)) == ["v"]
+
+
+@pytest.mark.parametrize(("lost", "admitted"), [((), ("n1", "n2")), (("n1",), ("n2",))])
+def test_new_disks_that_nobody_can_vote_in_are_admitted_or_given_up_by_a_person(
+    lost: tuple[str, ...], admitted: tuple[str, ...]
+) -> None:
+    cluster = VirtualCluster(3, partitions=16, timing=TIMING)
+    assert isinstance(cluster.put("n1", "k", "v", w=3), PutDone)
+    for name in ("n1", "n2"):
+        wipe(cluster, name)
+    cluster.run_for(15)
+    with pytest.raises(UnavailableError, match="no vote yet"):
+        cluster.change_members("n3", remove=("n1",))
+    for name in lost:
+        cluster.kill(name)
+    cluster.run_for(1)
+    cluster.command("n3", CHANGE, remove=("n1",), gives_up=True)
+    disks = {name: progress(cluster, name).uuid for name in admitted}
+    cluster.command("n3", LOST, names=lost, force_from=1, new_disks=disks)
+    cluster.run_for(2)
+    cluster.change_members("n3", remove=("n1",))
+    assert cluster.run_until(lambda: newest(cluster, "n2").by_name.keys() == {"n2", "n3"}, 60)
+    assert values(cluster.get("n2", "k")) == ["v"]

@@ -178,10 +178,10 @@ class ChangeRequests(msgspec.Struct, frozen=True):
             raise UnavailableError(
                 f"{self.ring.name} is being rebuilt.", "`kvctl wait ready` waits for that."
             )
-        if self.agreement.knows_new_disk:
+        if self.agreement.knows_new_disk and not given_up:
             raise UnavailableError(
-                "a member has a new disk, which the others are about to admit.",
-                "ask again in a moment; `kvctl node changes` names it.",
+                "a member has a new disk, which has no vote yet.",
+                "ask again in a moment, with all nodes running; `kvctl node changes` names it.",
             )
 
     def _refuse_without_majority(self, voters: Sequence[str], there: Collection[str]) -> None:
@@ -231,20 +231,21 @@ class ChangeRequests(msgspec.Struct, frozen=True):
     def on_lost(self, request: LostRequest, now: Instant) -> ChangesAnswer:
         """Propose that these disks never return. Raises `InvalidRequestError`."""
         current = self._acting_by()
-        _check_known(current, request.names)
+        _check_known(current, (*request.names, *request.new_disks))
         running = [name for name in request.names if self.liveness.can_reach(name)]
         if running:
             raise InvalidRequestError(
                 f"{', '.join(running)} is running.", "it can hand over what it has."
             )
-        if all(current.by_name[name].lost for name in request.names):
+        are_lost = all(current.by_name[name].lost for name in request.names)
+        if are_lost and all(current.lists(*disk) for disk in request.new_disks.items()):
             return self.on_changes(request, now)
         if request.force_from is None:
             self.agreement.ask_for(declare_lost(current, request.names))
         elif request.force_from != current.epoch:
             raise UnavailableError("the node knows another map than the others.", ASK_AGAIN)
         else:
-            self.agreement.force(force_lost(current, request.names), now)
+            self.agreement.force(force_lost(current, request.names, request.new_disks), now)
         return self.on_changes(request, now)
 
 

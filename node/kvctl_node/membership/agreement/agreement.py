@@ -280,6 +280,7 @@ class Agreement:
         self.acceptor.advance(cluster_map.epoch + 1)
         self._proposal = self.wish = None
         self._question, self.waits = 0, ()
+        self._reports.forget(cluster_map.lost)
         self._patient_since_s = None
         self.learned_s = now.monotonic_s
         self.next_s = self._next_attempt_s = 0.0

@@ -9,6 +9,7 @@ first question since then, whichever is later.
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from typing import Final, Protocol
 
 from kvctl_node.membership.agreement.next_map import MemberReport, has_new_disk
@@ -60,6 +61,11 @@ class MemberReports:
         self._heard[sender] = (status, now_s)
         if status.answers:
             self._answers[sender] = status
+
+    def forget(self, lost: Iterable[str]) -> None:
+        """These were given up: a new disk that one of them had told of is not to be admitted."""
+        for name in lost:
+            self._heard.pop(name, None)
 
     def answers_to(self, question: int) -> dict[str, MapStatus]:
         """Who answered the question of this number, and what. Former ones tell nothing."""

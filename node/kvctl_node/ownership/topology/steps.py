@@ -15,7 +15,7 @@ and it never accepts a map that follows another one than its own.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from operator import attrgetter
 from typing import Final
 
@@ -118,13 +118,17 @@ def declare_lost(current: ClusterMap, names: Collection[str]) -> ClusterMap:
     return _after(current, members=tuple(members))
 
 
-def force_lost(current: ClusterMap, names: Collection[str]) -> ClusterMap:
-    """As `declare_lost`, where too few are left to decide it: a person does.
+def force_lost(
+    current: ClusterMap, names: Collection[str], new_disks: Mapping[str, str]
+) -> ClusterMap:
+    """As `declare_lost` and `admit_disk`, where too few are left to decide it: a person does.
 
     The epoch leaps ahead of whatever the lost ones may have decided among themselves.
     """
-    lost = declare_lost(current, names)
-    return structs.replace(lost, epoch=current.epoch + FORCED_EPOCHS)
+    forced = declare_lost(current, names)
+    for name, uuid in sorted(new_disks.items()):
+        forced = admit_disk(forced, name, uuid)
+    return structs.replace(forced, epoch=current.epoch + FORCED_EPOCHS)
 
 
 def admit_disk(current: ClusterMap, name: str, uuid: str) -> ClusterMap:

@@ -14,6 +14,7 @@ from kvctl.cluster.members import beginning
 from kvctl.cluster.members import members as members_module
 from kvctl.cluster.members.beginning import begin_change, plan_change
 from kvctl.cluster.members.members import NOTHING_LEFT, Members
+from kvctl.cluster.members.new_disks import who_can_force
 from kvctl.cluster.members.settling import dispensable
 from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing, reweighing
 from kvctl.errors import (
@@ -89,6 +90,20 @@ def test_a_plan_for_something_else_is_not_carried_out(
         begin_change(held, joining(CONFIG), version, timeout_s=1)
 
 
+@pytest.mark.parametrize(
+    ("wiped", "in_doubt", "asked"),
+    [(("n3",), False, ""), (("n1", "n2"), False, "n1"), (("n1", "n2"), True, "n3")],
+)
+def test_new_disks_are_admitted_by_force_only_if_no_vote_can_and_by_a_node_in_no_doubt(
+    wiped: tuple[str, ...], in_doubt: bool, asked: str
+) -> None:
+    standing = dict.fromkeys(NAMES[:3], "voter")
+    answers = {name: answer(name, standing=standing) for name in standing}
+    for name in wiped:
+        answers[name] = answer(name, standing=standing, uuid=f"new {name}", in_doubt=in_doubt)
+    assert who_can_force(answers) == asked
+
+
 def test_who_left_is_kept_until_most_members_know() -> None:
     gone = answer("n3", epoch=5, removed=True)
     slow = {name: answer(name, epoch=4) for name in ("n1", "n2", "n3")}
@@ -116,6 +131,7 @@ class BusyNodes:
         self.members = Members(directory, Caller(notify=print))
         monkeypatch.setattr(members_module, "hold", lambda *_: nullcontext(held))
         monkeypatch.setattr(members_module, "NodeCommands", lambda *_: nullcontext(self))
+        monkeypatch.setattr(members_module, "admit_new_disks", lambda *_: None)
         monkeypatch.setattr(members_module, "settle", lambda _: None)
         monkeypatch.setattr(members_module, "see_members_through", self.left_behind.append)
         monkeypatch.setattr(members_module, "begin_change", lambda *_, **__: BEGUN)

@@ -1,0 +1,76 @@
+"""Before members change, those that have a new disk get their votes back.
+
+A new disk has no vote until a quorum of the voters admits it, which takes a moment. When two
+of three nodes were wiped there is no such quorum, and never will be: data is served, but no map can
+be decided.
+
+The nodes cannot mend that, since behind a cut link there may be a later map. kvctl reaches every
+node past all faults. If all of them answer, it knows the newest map that is left, and has the disks
+admitted to that one without a vote.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from kvctl.cluster.disk.held_state import hold
+from kvctl.cluster.disk.locking import Caller
+from kvctl.cluster.observe.ask_nodes import looks
+from kvctl.cluster.observe.node_commands import NodeCommands
+from kvctl.cluster_directory import ClusterDirectory
+from kvctl_node.ownership.topology.cluster_map import can_decide
+from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
+
+_ADMISSION_S = 10.0
+_ASK_PAUSE_S = 0.05
+
+Answers = Mapping[str, ChangesAnswer]
+
+
+def admit_new_disks(directory: ClusterDirectory, caller: Caller) -> None:
+    """Wait until every node knows of every new disk; have them admitted if no vote can.
+
+    Does nothing while a node is silent. What is still amiss in the end, the nodes refuse.
+    """
+    with NodeCommands(directory, directory.load()) as nodes:
+        for _ in looks(_ADMISSION_S, every_s=_ASK_PAUSE_S):
+            answers = nodes.told(CHANGES)
+            if len(answers) < len(nodes.names):
+                return
+            if not any(new_disks(answers, one) for one in answers.values()):
+                return
+            if who_can_force(answers):
+                with hold(directory, caller):
+                    _force(nodes, caller)
+
+
+def _force(nodes: NodeCommands, caller: Caller) -> None:
+    """Have one node admit them, unless another command was quicker; it tells the others."""
+    answers = nodes.told(CHANGES)
+    if len(answers) == len(nodes.names) and (name := who_can_force(answers)):
+        disks = new_disks(answers, answers[name])
+        request = LostRequest(names=(), force_from=answers[name].epoch, new_disks=disks)
+        if nodes.ask_one(name, LOST, request).epoch > answers[name].epoch:  # not in kvctl 0.2.0
+            caller.notify("too many disks were new for a vote, so kvctl has admitted them.")
+
+
+def who_can_force(answers: Answers) -> str:
+    """A node that acts by the newest map, if too few of its voters have their disks; else ""."""
+    name = max(answers, key=lambda one: (answers[one].epoch, not answers[one].in_doubt))
+    newest = answers[name]
+    voters = [
+        one
+        for one in sorted(newest.members)
+        if newest.standing[one] != "joining" and one not in newest.lost
+    ]
+    can_vote = set(voters) - new_disks(answers, newest).keys()
+    return "" if newest.in_doubt or can_decide(voters, can_vote) else name
+
+
+def new_disks(answers: Answers, known: ChangesAnswer) -> dict[str, str]:
+    """The members that answer from another disk than the map of `known` lists, with its uuid."""
+    return {
+        name: answer.uuid
+        for name, answer in answers.items()
+        if known.members.get(name, answer.uuid) != answer.uuid and not answer.removed
+    }
