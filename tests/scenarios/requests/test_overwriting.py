@@ -136,6 +136,19 @@ def test_an_overwrite_that_is_superseded_between_its_rounds_leaves_the_rest_to_i
     assert values(cluster, "k") == {b"older", b"successor"}
 
 
+def test_a_retry_does_not_make_up_for_a_second_round_and_says_that_siblings_are_left():
+    """It cannot tell what was there before its first attempt from what was written since."""
+    cluster = VirtualCluster(3, latency_s=(0.05, 0.05))
+    cluster.cut.update({("n1", "n3"), ("n2", "n3")})
+    cluster.put("n1", "k", "older")
+    cluster.heal()
+    cluster.send("n3", cluster.put_request("k", "new", client=9, sequence=1))
+    cluster.run_for(0.06)
+    cluster.kill("n3")
+    assert cluster.put("n1", "k", "new", client=9, sequence=1, attempt=1).siblings == 2
+    assert values(cluster, "k") == {b"older", b"new"}
+
+
 def test_an_overwrite_that_cannot_know_what_it_replaces_is_indeterminate_in_strict_mode():
     cluster = VirtualCluster(3, w=1, r=3)
     cluster.put("n1", "k", "old", w=3)
