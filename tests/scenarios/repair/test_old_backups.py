@@ -12,6 +12,7 @@ from kvctl_node.ports import Position
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
 from kvctl_node.protocol.repair_messages import ScreenAnswer
 from tests.scenarios.answers import values
+from tests.scenarios.members.test_moving import at_rest
 from tests.scenarios.repair.repairing import events, everywhere, place_of, wipe
 from tests.scenarios.requests.test_truncation import put_by_many_actors
 
@@ -264,3 +265,24 @@ def test_an_answer_that_is_lost_is_asked_for_again():
     settle(cluster)
     assert {*lost} == {False, True}, "of who can tell, and of what was forgotten"
     assert not any(any(everywhere(cluster, key)) for key in keys)
+
+
+@pytest.mark.parametrize("founders", [1, 2])
+def test_old_disks_of_all_voters_do_not_become_a_cluster_of_their_own(founders: int) -> None:
+    """They would find no later map among themselves, and then speak with nobody else."""
+    cluster = cluster_of(founders, r=founders, w=founders)
+    cluster.put("n1", "k", "old")
+    images = images_of(cluster, *cluster.hosts)
+    joiners = [cluster.add_machine(name) for name in ("n3", "n4", "n5")]
+    cluster.run_for(3)
+    plan = cluster.change_members("n1", add=joiners)
+    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
+    cluster.put("n1", "k", "new", w=3)
+    cluster.isolate(images)
+    put_back(cluster, images)
+    cluster.run_for(5)
+    assert isinstance(cluster.get("n1", "k"), Failed)
+    cluster.heal()
+    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
+    settle(cluster)
+    assert values(cluster.get("n1", "k")) == ["new"]

@@ -259,7 +259,9 @@ class Agreement:
     def _read_on(self) -> None:
         """Ask for the end of the chain, under a number of its own."""
         self._question = self._outbox.next_id()
-        self._send_to_all(self.status(asks=self._question))
+        asked = [*self.chain.newest.by_name, *sorted(self.chain.strangers)]
+        others = [name for name in asked if name != self.name]
+        self._outbox.send_to_all(others, self.status(asks=self._question))
         self._end_reading()
 
     def _end_reading(self) -> None:

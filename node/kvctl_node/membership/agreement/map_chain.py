@@ -27,6 +27,7 @@ class MapChain:
         """`founding` counts where the disk has no map yet. `in_doubt`: whether the disk may have
         forgotten a later one; it stays so until `trust`."""
         self._storage = storage
+        self._configured = frozenset(founding.by_name)
         self.in_doubt = storage.metadata(MAP_IN_DOUBT) == b"1"
         """Whether there may be a later map that this disk once knew."""
         if in_doubt:
@@ -44,6 +45,11 @@ class MapChain:
     def epoch(self) -> int:
         """Of the newest map; 0 while that is a guess."""
         return 0 if self.is_guess else self.newest.epoch
+
+    @property
+    def strangers(self) -> frozenset[str]:
+        """Nodes of the configuration that the newest map lacks: they may have joined since."""
+        return self._configured.difference(self.newest.by_name)
 
     def learn(self, cluster_map: ClusterMap) -> bool:
         """Keep a decided map if it is newer; whether it is.
@@ -94,7 +100,8 @@ class MapChain:
         would share a voter with this quorum.
 
         If the other voters are too few for a quorum, all of them have to answer. Voters that are in
-        doubt themselves count in that case, because nobody else can know more.
+        doubt themselves count in that case. Then only `strangers` can know more, so they have to
+        answer as well.
         """
         newest, disks, answered = self.newest, set(), set()
         for name, status in answers.items():
@@ -105,5 +112,5 @@ class MapChain:
             elif not status.in_doubt and status.hash == newest.hash:
                 answered.add(name)
                 disks.add(status.uuid)
-        others = {voter.name for voter in newest.voters} - {own_name}
+        others = {*(voter.name for voter in newest.voters), *self.strangers} - {own_name}
         return is_quorum(newest, disks) or answered >= others
