@@ -58,7 +58,7 @@ def test_members_can_change_after_most_disks_were_wiped() -> None:
     with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
         cluster.client().put("k", "v", w=3)
         cluster.wipe("n1", "n2")
-        cluster.wait("ready")
+        cluster.wait("converged")
         cluster.remove_node("n3")
         assert cluster.client().get("k").value == b"v"
 

@@ -176,7 +176,7 @@ class ChangeRequests(msgspec.Struct, frozen=True):
             )
         if self.replica.unproven:
             raise UnavailableError(
-                f"{self.ring.name} is being rebuilt.", "`kvctl wait ready` waits for that."
+                f"{self.ring.name} is being rebuilt.", "`kvctl wait converged` waits for that."
             )
         if self.agreement.knows_new_disk and not given_up:
             raise UnavailableError(
