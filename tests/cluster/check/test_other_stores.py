@@ -14,8 +14,9 @@ from kvctl.check import Guarantee, Result
 from kvctl.experiments.bench.bench import run_bench
 from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.experiments.check.run.checked_run import run_check
-from kvctl.experiments.check.run.fault_schedule import FaultKind
+from kvctl.experiments.check.run.fault_schedule import FaultKind, PlannedFault
 from kvctl.experiments.check.run.plan import Plan
+from kvctl.experiments.check.targets.local_servers import LocalServers
 from kvctl.experiments.check.targets.store_client import connect_to
 from kvctl.experiments.check.targets.url import target_at
 from kvctl_node.errors import UnavailableError
@@ -68,8 +69,20 @@ def test_etcd_is_linearizable_while_members_are_killed(etcd: str, tmp_path: Path
 
 @REDIS
 def test_redis_cluster_loses_acknowledged_writes_when_a_master_is_killed_at_the_wrong_moment(
-    tmp_path: Path,
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    course_of = LocalServers.course_of
+
+    def until_replaced(target: LocalServers, fault: PlannedFault) -> Iterator[int]:
+        """On a busy machine the master would be back before its replica has taken over."""
+        course = course_of(target, fault)
+        yield next(course)
+        if fault.kind is FaultKind.KILL:
+            with redis.Redis.from_url(f"redis://{sorted(target.nodes)[3]}") as replica:
+                wait_until(lambda: replica.info("replication")["role"] == "master")
+        yield from course
+
+    monkeypatch.setattr(LocalServers, "course_of", until_replaced)
     with redis_cluster(tmp_path / "redis") as url:
         plan = Plan(
             workload="set",
