@@ -55,7 +55,6 @@ class VirtualNetwork:
         self.quality: dict[Link, LinkQuality] = {}
         self.usual = PERFECT
         """The quality of links that `quality` does not name."""
-        self.lost = 0
         self.tap: Callable[[str, str, PeerMessage], bool] | None = None
         """Sees every message (sender, receiver, message); False loses it."""
         self.witness: Callable[[str, str, PeerMessage, float | None], None] | None = None
@@ -76,7 +75,6 @@ class VirtualNetwork:
         alone: list[PeerMessage] = []
         for message in messages:
             if self._loses(sender, receiver, message, quality):
-                self.lost += 1
                 if self.witness is not None:
                     self.witness(sender, receiver, message, None)
                 continue

@@ -355,7 +355,7 @@ class LostRequest(msgspec.Struct, frozen=True, kw_only=True):
     names: tuple[str, ...]
     force_from: int | None = None
     """The epoch of the newest map that is left. Then nobody votes: the members that are left are
-    too few, and all of them are asked this. Only for members that were ended for good."""
+    too few. Only for members that were ended for good, or whose disks were wiped."""
     new_disks: dict[str, str] = {}
     """With `force_from`: members that stay on another disk than the map lists, and its uuid."""
 

@@ -179,7 +179,7 @@ def test_repair_goes_as_fast_as_the_nearer_of_its_limits_allows(keys_per_s, byte
     row = repair(cluster, "n1", "n2")
     assert row["keys_repaired"] == 400
     allowed_s = max(400 / keys_per_s, row["bytes"] / bytes_per_s)
-    assert cluster.time_s - began_s == pytest.approx(allowed_s, rel=0.1)
+    assert allowed_s < cluster.time_s - began_s < 1.1 * allowed_s
 
 
 def test_a_comparison_survives_lost_messages_and_ends_when_the_peer_dies():

@@ -216,9 +216,9 @@ class Agreement:
             answers,
         )
 
-    def _send_to_all(self, message: PeerMessage) -> None:
-        names = [one.name for one in self.chain.newest.members if one.name != self.name]
-        self._outbox.send_to_all(names, message)
+    def _send_to_all(self, message: PeerMessage, *, also: Collection[str] = ()) -> None:
+        names = [*self.chain.newest.by_name, *sorted(also)]
+        self._outbox.send_to_all([name for name in names if name != self.name], message)
 
     def on_other_epoch(self, peer: str, epoch: int) -> None:
         """A frame or gossip shows that a peer is behind or ahead."""
@@ -259,9 +259,7 @@ class Agreement:
     def _read_on(self) -> None:
         """Ask for the end of the chain, under a number of its own."""
         self._question = self._outbox.next_id()
-        asked = [*self.chain.newest.by_name, *sorted(self.chain.strangers)]
-        others = [name for name in asked if name != self.name]
-        self._outbox.send_to_all(others, self.status(asks=self._question))
+        self._send_to_all(self.status(asks=self._question), also=self.chain.strangers)
         self._end_reading()
 
     def _end_reading(self) -> None:
