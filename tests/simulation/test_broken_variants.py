@@ -208,7 +208,7 @@ CASES = [
     Case(variants.hint_is_deleted_when_sent, {15}),
     Case(variants.stand_in_keeps_no_hint, {1, 7, 19}, 34, STAND_INS),
     Case(variants.blocking_read_trusts_r_answers, {11}, 0, R_ONE),
-    Case(variants.replacement_without_a_mark, {1, 4, 8}, 36, RACES),
+    Case(variants.replacement_without_a_mark, {1, 4, 8}, 87, RACES),
     Case(variants.replacement_supersedes_for_good, {0, 1, 4}, 1, RACES),
     Case(variants.overwrite_trusts_its_own_copy, {6, 8}, 36, RACES),
     Case(variants.overwrite_gives_up_asking_too_early, {8}, 0, R_OUT_OF_REACH),

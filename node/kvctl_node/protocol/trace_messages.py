@@ -23,13 +23,15 @@ from kvctl_node.protocol.otlp import Span
 
 TRACED: Final = 1 << 62
 """Requests and messages whose ids have this bit are traced."""
-SECOND_ROUND: Final = 1 << 61
-"""Of the id with which a put goes to its replicas once more. It is the same request."""
+NEXT_ROUND: Final = 1 << 59
+"""Added to the id with which a put goes to its replicas once more. It is the same request."""
+ROUND_BITS: Final = 7 * NEXT_ROUND
+"""Where an id counts those rounds. All are set in the last one."""
 
 
 def request_span(asker: str, message_id: int) -> str:
     """The id of the span of who asks others by messages of this id; "" is the client."""
-    return _digest(8, asker, message_id & ~SECOND_ROUND)
+    return _digest(8, asker, message_id & ~ROUND_BITS)
 
 
 def part_span(asker: str, message_id: int, node: str, role: str) -> str:
@@ -39,7 +41,7 @@ def part_span(asker: str, message_id: int, node: str, role: str) -> str:
 
 def trace_id(coordinator: str, message_id: int) -> str:
     """The id of a trace that begins with its coordinator."""
-    return _digest(16, coordinator, message_id & ~SECOND_ROUND)
+    return _digest(16, coordinator, message_id & ~ROUND_BITS)
 
 
 def _digest(size: int, *place: str | int) -> str:

@@ -1,11 +1,15 @@
 """An overwriting put in one round, and in two where a replica held something else."""
 
+import random
+
+import pytest
+
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.causality.causal_context import Dot
 from kvctl_node.causality.recent_requests import RecentRequests, decode_recent, encode_recent
 from kvctl_node.causality.siblings import decode_object
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import Failed, PutDone
+from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
 from kvctl_node.protocol.peer_messages import (
     ReplicaGet,
     ReplicaPut,
@@ -119,34 +123,65 @@ def test_a_delete_between_the_rounds_of_an_overwrite_is_not_undone():
     assert values(cluster, "k") == {None}
 
 
-def test_an_overwrite_that_is_superseded_between_its_rounds_leaves_the_rest_to_its_successor():
-    """If that fails, an older value stays as a sibling. Ending it without a dot could lose both."""
+def between_its_rounds(**options):
+    """A cluster, and an overwrite at n3, which had missed the value "older". It is stored at all
+    replicas, and their reports are on the way."""
     cluster = VirtualCluster(3, latency_s=(0.05, 0.05))
     cluster.cut.update({("n1", "n3"), ("n2", "n3")})
     cluster.put("n1", "k", "older")
     cluster.heal()
-    overwrite = cluster.put_request("k", "superseded", client=1)
+    overwrite = cluster.put_request("k", "first", client=9, sequence=1, **options)
     cluster.send("n3", overwrite)
     cluster.run_for(0.06)
-    cluster.cut.update({("n3", "n1"), ("n3", "n2")})
-    assert isinstance(cluster.put("n3", "k", "successor", client=2), Failed)
+    return cluster, overwrite
+
+
+@pytest.mark.parametrize("w", [1, 2])
+def test_an_overwrite_that_is_superseded_between_its_rounds_waits_for_its_successor(w):
+    cluster, overwrite = between_its_rounds(w=w)
+    cluster.send("n3", cluster.put_request("k", "successor", client=2))
     assert isinstance(cluster.answer(overwrite.id), PutDone)
-    cluster.heal()
-    assert cluster.run_until(lambda: len(set(cluster.copies("k").values())) == 1)
+    held = [decode_object(content).siblings for content in cluster.copies("k").values()]
+    assert [[one.value for one in siblings] for siblings in held].count([b"successor"]) >= w
+
+
+def test_it_is_not_acknowledged_if_its_successor_leaves_the_older_value():
+    """To end that without a dot of its own could lose a write."""
+    cluster, overwrite = between_its_rounds()
+    cluster.tap = lambda sender, receiver, message: (
+        not (isinstance(message, ReplicaPut) and message.report)
+    )
+    cluster.send("n3", cluster.put_request("k", "successor", client=2))
+    reply = cluster.answer(overwrite.id)
+    assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
+    assert "could not be replaced" in reply.message
     assert values(cluster, "k") == {b"older", b"successor"}
 
 
-def test_a_retry_does_not_make_up_for_a_second_round_and_says_that_siblings_are_left():
+def test_a_retry_that_finds_its_first_round_beside_another_version_is_not_acknowledged():
     """It cannot tell what was there before its first attempt from what was written since."""
-    cluster = VirtualCluster(3, latency_s=(0.05, 0.05))
-    cluster.cut.update({("n1", "n3"), ("n2", "n3")})
-    cluster.put("n1", "k", "older")
-    cluster.heal()
-    cluster.send("n3", cluster.put_request("k", "new", client=9, sequence=1))
-    cluster.run_for(0.06)
+    cluster, _ = between_its_rounds()
     cluster.kill("n3")
-    assert cluster.put("n1", "k", "new", client=9, sequence=1, attempt=1).siblings == 2
-    assert values(cluster, "k") == {b"older", b"new"}
+    reply = cluster.put("n1", "k", "first", client=9, sequence=1, attempt=1)
+    assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
+    assert values(cluster, "k") == {b"older", b"first"}
+
+
+def test_a_retry_that_finds_its_second_round_is_acknowledged_beside_a_later_version():
+    cluster, overwrite = between_its_rounds()
+    assert isinstance(cluster.answer(overwrite.id), PutDone)
+    cluster.put("n2", "k", "later", kind=PutKind.BLIND, client=2)
+    assert cluster.put("n1", "k", "first", client=9, sequence=1, attempt=1).siblings == 2
+
+
+def test_no_overwrite_of_a_busy_key_fails_in_a_sound_cluster():
+    cluster, chance = VirtualCluster(3), random.Random(1)
+    sent = []
+    for number in range(1, 301):
+        sent.append(cluster.put_request("k", f"v{number}", client=number))
+        cluster.send(chance.choice(list(cluster.hosts)), sent[-1])
+        cluster.run_for(chance.expovariate(300))
+    assert all(isinstance(cluster.answer(request.id), PutDone) for request in sent)
 
 
 def test_an_overwrite_that_cannot_know_what_it_replaces_is_indeterminate_in_strict_mode():

@@ -165,12 +165,12 @@ def too_few_witnesses(request_id: int, reads: Quorum) -> Failed:
 
 
 def not_replaced(request_id: int) -> Failed:
-    """W replicas stored it. But there was no time or no disk for the second round, which replaces
-    the versions that they reported."""
+    """W replicas stored it. But the versions that they reported are still there: there was no time
+    or no disk for the second round, or it could have none (`older_versions`)."""
     return _indeterminate(
         request_id,
-        "the value is stored, but there was no time, or no disk, to replace the older versions "
-        "that were found: they may stay beside it.",
+        "the value is stored, but the other versions that were found could not be replaced: "
+        "they may stay beside it.",
     )
 
 

@@ -18,14 +18,15 @@ client is answered when W have stored the put and R have said what they held: R 
 write that W acknowledged, as long as R + W > N. In sloppy mode, if fewer than R can be reached, all
 of those have to say it. If something new was reported, the write first gets a second dot, once,
 which covers that, too (`causality.siblings` says why a new one). Until then a reader may see both
-versions as siblings. Retries ask the replicas first (`prior_read`).
+versions as siblings. Retries ask the replicas first (`prior_read`). An overwrite that can have no
+second dot is not answered before others have ended what it found (`older_versions`).
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.causality.recent_requests import NO_REQUESTS
 from kvctl_node.causality.restored_object import restored_object
@@ -40,10 +41,15 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaPutReport,
     ReplicaRefused,
 )
-from kvctl_node.protocol.trace_messages import SECOND_ROUND
+from kvctl_node.protocol.trace_messages import NEXT_ROUND, ROUND_BITS
 from kvctl_node.replication.replica.copies import Copy, Minted
 from kvctl_node.replication.replica.corrections import remember_unanswered, replace, retract
 from kvctl_node.requests.puts import put_answers
+from kvctl_node.requests.puts.older_versions import (
+    beside_first_round,
+    reported_from_before,
+    still_alive,
+)
 from kvctl_node.requests.puts.prior_read import PriorRead, as_retry, copy_to_overwrite
 from kvctl_node.requests.puts.put_answers import tell_written
 from kvctl_node.requests.puts.sending import keep_hints_for_away, keep_hints_here, spread
@@ -95,6 +101,8 @@ class PutCoordinator(RequestCoordinator):
         """What they reported; None while all held what was here."""
         self._before: StoredObject = EMPTY_OBJECT
         """The local copy on which an overwrite was built."""
+        self._older: frozenset[Dot] = frozenset()
+        """Versions in the copy that was sent, which have to go before the put succeeds."""
 
     def start(self, now: Instant) -> None:
         here, request = self.here, self._request
@@ -178,6 +186,10 @@ class PutCoordinator(RequestCoordinator):
         """
         earlier = prior.adopt_earlier(self._given, now, was_under_way=self.origin.stored)
         if earlier is not None:
+            request = self._request
+            if request.kind == _OVERWRITE:
+                found = decode_object(earlier.record.content)
+                self._older = beside_first_round(found, (request.client, request.sequence))
             self._replicate(earlier, now)
         elif self._request.attempt and not prior.decides():
             self.refuse(put_answers.earlier_attempt_hidden(self.origin.request_id))
@@ -303,7 +315,10 @@ class PutCoordinator(RequestCoordinator):
     def _consider_acks(self, now: Instant) -> None:
         quorum = self._quorum
         if not self.answered:
-            if quorum.is_reached:
+            if quorum.is_reached and self._older:
+                if len(quorum.acked) > 1 or quorum.complete:  # a round trip has passed
+                    self._wait_for_successor(now)
+            elif quorum.is_reached:
                 if self._reporting and self.here.quorum.r > self._w:
                     self._begin_reports()
                 if self._reports is None:
@@ -356,17 +371,35 @@ class PutCoordinator(RequestCoordinator):
             minted = retract(*place, dot, known, before, applied=applied, given=given)
         if minted is not None:
             self._replicate_again(minted, now)
-        elif applied is None:
-            self.answer(self._success())  # superseded already, and what else there was is kept
-        else:
+        elif applied is not None:
             self._fail_replicating()
+        elif older := reported_from_before(reports, self.began_wall_ms):
+            self._older = older
+            here.replica.adopt(self._partition, request.key, known, reports.recent)
+            self._wait_for_successor(now)
+        else:
+            self.answer(self._success())  # superseded already, and all else came later
+
+    def _wait_for_successor(self, now: Instant) -> None:
+        """Send the copy as it is by now. If the older versions are gone, this round is the last."""
+        here, sent = self.here, self._minted
+        has_no_round = self.id & ROUND_BITS == ROUND_BITS
+        if has_no_round or self.is_over(now) or not here.storage.accepts_writes():
+            self._fail_replicating()
+            return
+        place = (self._partition, self._request.key)
+        record = here.replica.apply(*place, sent.record.content, sent.record.recent)
+        stored = decode_object(record.content)
+        self._older = still_alive(self._older, stored)
+        copy = Minted(record, sent.dot, b"", 0, stored.versions_left, sent.answer)
+        self._replicate_again(copy, now)
 
     def _replicate_again(self, minted: Minted, now: Instant) -> None:
-        """The second and last round, under an id of its own: late answers to the first are moot."""
+        """Another round, under an id of its own: late answers to the one before are moot."""
         lost = self._quorum.lost
         self._reporting, self._reports = False, None
         self._quorum = self._slots.quorum(self._w)
-        self.id += SECOND_ROUND
+        self.id += NEXT_ROUND
         self._replicate(minted, now)
         for node in lost:
             self.on_link_lost(node, now)
@@ -398,6 +431,9 @@ class PutCoordinator(RequestCoordinator):
 
     def _fail_replicating(self) -> None:
         request_id, stored = self.origin.request_id, self._quorum
+        if self._older and stored.is_reached:
+            self.answer(put_answers.not_replaced(request_id))
+            return
         reports = self._quorum if self._reports is None else self._reports.quorum
         reads = reports if self._reporting else None
         self.answer(put_answers.too_few_stored_or_told(request_id, stored, self._w, reads))

@@ -41,7 +41,7 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
 from kvctl_node.protocol.trace_messages import (
-    SECOND_ROUND,
+    ROUND_BITS,
     TRACED,
     TraceAnswer,
     TraceRequest,
@@ -160,7 +160,7 @@ class Observer:
     def _is_noted(self, message_id: int) -> bool:
         if message_id & TRACED:
             return self.watched
-        return self._one_in > 0 and is_sampled(message_id & ~SECOND_ROUND, self._one_in)
+        return self._one_in > 0 and is_sampled(message_id & ~ROUND_BITS, self._one_in)
 
     # ------------------------------------------------------------ what happens in a turn
 
