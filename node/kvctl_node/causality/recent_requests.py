@@ -17,6 +17,8 @@ While an owner is away, nothing is settled. Then it matters which requests may h
     sent again, or left in doubt   perhaps another dot, alive on   stays until it is settled
                                    a copy that is away
 
+A request is left in doubt if its client is told so, or if its coordinator dies without an answer.
+
 The cap is `HARD_CAP_FACTOR` times `entries_max`, and what goes is told (an event). `floor_ms` is
 the stamp of the youngest pair that was dropped. What may have been dropped can no longer be decided
 (`decides`), and the coordinator then answers `indeterminate`, which is the truth. So it does when a
@@ -32,7 +34,7 @@ from operator import itemgetter
 import mmh3
 import msgspec
 
-from kvctl_node.causality.causal_context import Dot
+from kvctl_node.causality.causal_context import Dot, split_actor
 from kvctl_node.errors import ProtocolError
 
 PER_CLIENT = 3
@@ -88,6 +90,20 @@ class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
             for one in self.applied
         ]
         return RecentRequests(self.floor_ms, tuple(applied))
+
+    def doubting_the_last(
+        self, node: str, *, before_ms: int, span_ms: int, entries_max: int
+    ) -> RecentRequests:
+        """The same, but what a node applied in the last `span_ms` of an earlier life stays until it
+        is settled: it may have died before it answered."""
+        earlier = [
+            one for one in self.applied if one[0] < before_ms and split_actor(one[3])[0] == node
+        ]
+        recent = self
+        for stamp_ms, client, sequence, _, _, attempt, _ in reversed(earlier):
+            if not attempt and stamp_ms >= earlier[-1][0] - span_ms:
+                recent = recent.doubting(client, sequence, entries_max=entries_max)
+        return recent
 
     def union(self, other: RecentRequests, *, entries_max: int) -> RecentRequests:
         """What either side remembers, as far as the hard cap allows it."""

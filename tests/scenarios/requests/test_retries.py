@@ -4,6 +4,7 @@ import pytest
 
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.causality.siblings import decode_context
+from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaPut
@@ -138,6 +139,24 @@ def test_a_put_that_was_superseded_where_nobody_knew_of_its_retry_stays_gone(ove
     cluster.heal()
     assert cluster.run_until(lambda: all(cluster.reaches("n1", one) for one in others))
     assert values(cluster.get("n1", key, r=3)) == []
+
+
+def test_a_put_that_was_under_way_when_its_node_died_is_remembered_beyond_the_cap():
+    """n1 comes back alone and supersedes it. The others were sent it again."""
+    cluster = VirtualCluster(3, r=1, w=1, limits=LimitsConfig(recent_requests_max=2))
+    cluster.isolate(["n1"])
+    cluster.send("n1", cluster.put_request("k", "old", client=9, sequence=1, w=2))
+    cluster.run_for(0.01)
+    cluster.kill("n1")
+    assert isinstance(cluster.put("n2", "k", "old", client=9, sequence=1, attempt=1), PutDone)
+    cluster.start("n1")
+    cluster.run_for(1)
+    for number in range(20):
+        assert isinstance(cluster.put("n1", "k", f"v{number}"), PutDone)
+    assert isinstance(cluster.put("n1", "k", None), PutDone)
+    cluster.heal()
+    assert cluster.run_until(lambda: len(set(cluster.copies("k").values())) == 1)
+    assert values(cluster.get("n1", "k")) == []
 
 
 def send_again_and_delete(cluster, via, overwrites):

@@ -12,6 +12,7 @@ import msgspec
 
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.recent_requests import (
+    HARD_CAP_FACTOR,
     NO_REQUESTS,
     PER_CLIENT,
     Applied,
@@ -103,6 +104,9 @@ class Replica:
         """What all primaries were seen to hold."""
         self.conflicts = Conflicts(storage, merkle.partitions, outbox)
         self.conflicted = self.conflicts.keys
+        self._first_stamp_ms = 0
+        """When `follow_on` was first called. What this node minted before may be of an earlier
+        life."""
 
     def witness(self, partition: int, key: bytes) -> tuple[Record | None, bool]:
         """The copy, and whether it, or its absence, counts toward R. HOT PATH.
@@ -284,6 +288,14 @@ class Replica:
         """What takes the place of the copy `local`: a minted object, encoded as `content`, and the
         requests remembered so far with that of its new version, `write`."""
         before = NO_REQUESTS if local is None else decode_recent(local.recent)
+        self._first_stamp_ms = self._first_stamp_ms or stamp_ms
+        if len(before.applied) >= HARD_CAP_FACTOR * self.limits.recent_requests_max:
+            before = before.doubting_the_last(
+                self._ring.name,
+                before_ms=self._first_stamp_ms,
+                span_ms=self._timing.replica_timeout_ms,
+                entries_max=self.limits.recent_requests_max,
+            )
         hints = () if local is None else local.hints
         applied = (
             stamp_ms,
