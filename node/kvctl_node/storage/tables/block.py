@@ -21,8 +21,9 @@ SQLite came to it.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import accumulate
+from operator import itemgetter
 from struct import Struct
 from typing import Final
 from zlib import crc32
@@ -105,9 +106,8 @@ def places_of(partition: int, keys: Sequence[bytes]) -> list[bytes]:
     return [prefix + key for key in keys]
 
 
-def key_of(place: bytes) -> bytes:
-    """The key of a place."""
-    return place[_PARTITION_BYTES:]
+key_of: Callable[[bytes], bytes] = itemgetter(slice(_PARTITION_BYTES, None))
+"""The key of a place."""
 
 
 def position_of(place: bytes) -> Position:

@@ -88,20 +88,17 @@ class Memtable:
             return set()
         return {at for at, key in enumerate(keys) if key in known}
 
-    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, Record | None]]:
-        """Places from `start` up to `stop`, in order, each with its record.
+    def may_have(self, partition: int, prefix: bytes) -> bool:
+        """Whether a key of the partition begins with `prefix`. On the loop's thread."""
+        keys = self._sorted_keys(partition)
+        at = bisect_left(keys, prefix)
+        return at < len(keys) and keys[at].startswith(prefix)
 
-        On the loop's thread. What came since the last scan is put in order first: half a
-        microsecond for each key.
-        """
-        for partition, new in self._by_partition(self._ordered).items():
-            keys = self._in_order.setdefault(partition, [])
-            keys += new
-            keys.sort()
-        self._ordered = len(self.entries)
+    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, Record | None]]:
+        """Places from `start` up to `stop`, in order, with their records. On the loop's thread."""
         first, last = position_of(start), position_of(stop)
         for partition in range(first.partition, last.partition + 1):
-            keys = self._in_order.get(partition, [])
+            keys = self._sorted_keys(partition)
             at = bisect_left(keys, first.key) if partition == first.partition else 0
             end = bisect_left(keys, last.key) if partition == last.partition else len(keys)
             for key in keys[at:end]:
@@ -124,6 +121,16 @@ class Memtable:
                     yield places, payloads
                     places, payloads = [], []
         yield places, payloads
+
+    def _sorted_keys(self, partition: int) -> list[bytes]:
+        """What came since the last scan is put in order first: half a microsecond for each key."""
+        if self._ordered < len(self.entries):
+            for other, new in self._by_partition(self._ordered).items():
+                keys = self._in_order.setdefault(other, [])
+                keys += new
+                keys.sort()
+            self._ordered = len(self.entries)
+        return self._in_order.get(partition, [])
 
     def _by_partition(self, first: int) -> dict[int, list[bytes]]:
         """Partition → its keys, without the `first` ones of all."""

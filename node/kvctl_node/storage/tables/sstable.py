@@ -1,6 +1,7 @@
 """SSTable (sorted string table): an immutable, sorted file of records; here, one SQLite file each.
 
     blocks(first, checksum, header, records)    `first` is the first place in the block
+    key_index(...)                              the same places by key alone (`key_index`)
 
 Records are stored a block at a time (`block`): about fifteen of them share a row. Tables are
 written once by `sstable_writer` and only read here. They are opened `immutable=1`: no locks, no
@@ -28,8 +29,15 @@ import msgspec
 
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position, Record
-from kvctl_node.storage.tables.block import Block, decode_block, header_checksum, place_of
+from kvctl_node.storage.tables.block import (
+    Block,
+    decode_block,
+    header_checksum,
+    place_of,
+    position_of,
+)
 from kvctl_node.storage.tables.bloom_filter import BloomFilter
+from kvctl_node.storage.tables.key_index import places_with
 from kvctl_node.storage.tables.record_codec import ABSENT, Absent, decode_payload
 
 PAGE_CACHE_KIB = 256
@@ -93,6 +101,10 @@ class SSTable:
         self._connection: sqlite3.Connection | None = None
         self._latest: Block | None = None
         """The block that was read last. Who asks for many keys asks in order: the next is there."""
+        self._prefix = b""
+        """The prefix that was sought last, and..."""
+        self._of_prefix: set[int] | None = None
+        """...the partitions that have it; None if the index does not tell."""
 
     def condemn(self, reason: str) -> None:
         """It is damaged: quarantine."""
@@ -166,6 +178,22 @@ class SSTable:
             if end < len(places) or not block.header.following:
                 return
             place = block.header.following
+
+    def may_have(self, partition: int, prefix: bytes) -> bool:
+        """False: no key of the partition begins with `prefix`. Raises `CorruptRecordError`."""
+        if prefix != self._prefix:
+            self._of_prefix, self._prefix = self._partitions_with(prefix), prefix
+        return self._of_prefix is None or partition in self._of_prefix
+
+    def _partitions_with(self, prefix: bytes) -> set[int] | None:
+        connection, table = self._connection, self.description
+        if connection is None or self.damage:
+            return None
+        try:
+            places = places_with(connection, table.table_id, table.row_count, prefix)
+        except (CorruptRecordError, *UNREADABLE) as error:
+            self._corrupt(f"its key index cannot be read ({error})", error)
+        return None if places is None else {position_of(one).partition for one in places}
 
     def _block_at(self, place: bytes) -> Block:
         """The block that holds everything between its first place, and so `place`, and the next."""

@@ -31,6 +31,7 @@ from kvctl_node.storage.tables.block import (
     position_of,
 )
 from kvctl_node.storage.tables.bloom_filter import BloomFilter
+from kvctl_node.storage.tables.key_index import KeyIndexWriter
 from kvctl_node.storage.tables.memtable import Batch, Memtable
 from kvctl_node.storage.tables.sstable import COLUMNS, SSTable, TableDescription, table_file_name
 
@@ -131,11 +132,14 @@ def build_table(
         with closing(sqlite3.connect(temporary, isolation_level=None)) as database:
             database.executescript(NEW_FILE)
             writer = _BlockWriter(database, table_id)
+            index = KeyIndexWriter(database, table_id)
             for batch in batches:
                 bloom.add(map(hash_of, map(key_of, batch[0])))
                 writer.append(batch)
+                index.append(batch[0])
                 on_step(CrashPoint(f"{work}.batch_written"))
             writer.write(last=True)
+            index.write_run()
             database.execute("COMMIT")
         on_step(CrashPoint(f"{work}.written"))
         sync_file(temporary)

@@ -1,50 +1,111 @@
-"""A scan by prefix costs what it finds: counted in records, since time proves nothing."""
+"""A scan by prefix costs what it finds: counted in blocks, since time proves nothing."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
+import sqlite3
+from contextlib import closing
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
+from kvctl_node.config import StorageConfig
+from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
-from kvctl_node.storage.tables import sstable
-from kvctl_node.storage.tables.block import Block, decode_block
-from tests.unit.node.storage.stores import PARTITIONS, flush, open_engine, record
+from kvctl_node.storage.engine import SqliteStorageEngine
+from kvctl_node.storage.tables import key_index, sstable
+from kvctl_node.storage.tables.block import decode_block, key_of, place_of
+from tests.unit.node.storage.stores import flush, record
+
+PARTITIONS = 256
+USERS = [(number * 7 % PARTITIONS, b"user:%05d" % number) for number in range(5)]
+OTHERS = [
+    (number % PARTITIONS, b"%b:%05d" % (name, number))
+    for name in (b"item", b"zone")
+    for number in range(5000)
+]
 
 
-def places(name: bytes, count: int) -> Iterator[tuple[int, bytes]]:
-    for number in range(count):
-        yield number * 7 % PARTITIONS, b"%b:%05d" % (name, number)
+def open_store(directory):
+    return SqliteStorageEngine.open(directory, StorageConfig(), partitions=PARTITIONS)
 
 
-def test_a_prefix_reads_no_record_of_another_key(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    engine = open_engine(tmp_path)
-    for place in [*places(b"item", 4000), *places(b"user", 20), *places(b"zone", 4000)]:
-        engine.put(*place, record(1))
-    flush(engine)
+@pytest.fixture
+def table(tmp_path):
+    """The one table of a closed store."""
+    with closing(open_store(tmp_path)) as engine:
+        for place in USERS + OTHERS:
+            engine.put(*place, record(1))
+        flush(engine)
+        return engine.tables.newest_first[0].path
 
-    blocks = records = 0
-    payloads = Block.payloads
 
-    def count_block(header: bytes, content: bytes) -> Block:
-        nonlocal blocks
-        blocks += 1
+def scanned(engine, prefix):
+    found, start = [], Position(0, b"")
+    while start is not None:
+        page = engine.scan(start, PARTITIONS, limit=512, bytes_max=10**6, prefix=prefix)
+        found += [(entry.partition, entry.key) for entry in page.entries]
+        start = page.next
+    return found
+
+
+def alter(table, statement):
+    with closing(sqlite3.connect(table, isolation_level=None)) as connection:
+        connection.execute(statement)
+
+
+def test_a_prefix_reads_only_the_blocks_that_have_its_keys(tmp_path, table, monkeypatch):
+    blocks = []
+
+    def count_block(header, content):
+        blocks.append(header)
         return decode_block(header, content)
 
-    def count_records(block: Block, *which: int) -> list[bytes] | None:
-        nonlocal records
-        found = payloads(block, *which)
-        records += len(found or ())
-        return found
-
     monkeypatch.setattr(sstable, "decode_block", count_block)
-    monkeypatch.setattr(Block, "payloads", count_records)
-    page = engine.scan(Position(0, b""), PARTITIONS, limit=99, bytes_max=10**6, prefix=b"user:")
-    assert [entry.key for entry in page.entries] == [key for _, key in sorted(places(b"user", 20))]
-    assert page.next is None
-    assert records == 20
-    assert blocks <= 2 * PARTITIONS, "one where the prefix begins, one more if it ends in the next"
-    engine.close()
+    with closing(open_store(tmp_path)) as engine:
+        assert scanned(engine, b"user:") == sorted(USERS)
+        assert len(blocks) <= 2 * len(USERS), "a prefix may begin at the end of the block before"
+        assert scanned(engine, b"item:") == sorted(OTHERS[:5000]), "too many for the index"
+
+
+def test_a_table_of_an_earlier_version_is_scanned_without_an_index(tmp_path, table):
+    alter(table, "DROP TABLE key_index")
+    with closing(open_store(tmp_path)) as engine:
+        assert scanned(engine, b"user:") == sorted(USERS)
+        assert not engine.tables.damaged()
+
+
+OF_USERS = "instr(content, CAST('user:' AS BLOB))"
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        f"DELETE FROM key_index WHERE {OF_USERS}",
+        "DELETE FROM key_index WHERE run = 0",
+        "UPDATE OR REPLACE key_index SET run = 0 WHERE run = 1",
+        f"UPDATE key_index SET checksum = checksum + 1 WHERE {OF_USERS}",
+    ],
+)
+def test_a_damaged_index_hides_no_key(tmp_path, table, statement):
+    alter(table, statement)
+    with closing(open_store(tmp_path)) as engine:
+        with pytest.raises(CorruptRecordError, match="key index"):
+            scanned(engine, b"user:")
+        assert scanned(engine, b"user:") == sorted(USERS), "a table in quarantine does without"
+
+
+KEYS = st.lists(st.sampled_from(b"a\x00\xff"), min_size=1, max_size=4).map(bytes)
+
+
+@given(st.dictionaries(KEYS, st.integers(0, 3), max_size=30), KEYS)
+def test_the_index_has_exactly_the_keys_with_a_prefix(partition_of, prefix):
+    places = sorted(place_of(partition, key) for key, partition in partition_of.items())
+    with pytest.MonkeyPatch.context() as patch, closing(sqlite3.connect(":memory:")) as database:
+        patch.setattr(key_index, "RUN_KEYS", 7)
+        patch.setattr(key_index, "ROW_KEYS", 2)
+        writer = key_index.KeyIndexWriter(database, 1)
+        writer.append(places)
+        writer.write_run()
+        found = key_index.places_with(database, 1, len(places), prefix)
+    assert sorted(found) == [place for place in places if key_of(place).startswith(prefix)]
