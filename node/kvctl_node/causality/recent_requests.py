@@ -17,7 +17,9 @@ While an owner is away, nothing is settled. Then it matters which requests may h
     sent again, or left in doubt   perhaps another dot, alive on   stays until it is settled
                                    a copy that is away
 
-A request is left in doubt if its client is told so, or if its coordinator dies without an answer.
+A node that restarts cannot know which requests it had answered. Before it drops any of a key, it
+marks its last ones, which then stay too (`after_restart`). If another node reaches the cap first,
+they are dropped, and a retry that was applied elsewhere can show as a sibling again.
 
 The cap is `HARD_CAP_FACTOR` times `entries_max`, and what goes is told (an event). `floor_ms` is
 the stamp of the youngest pair that was dropped. What may have been dropped can no longer be decided
@@ -45,7 +47,9 @@ HARD_CAP_FACTOR = 4
 Applied = tuple[int, int, int, str, int, int, int]
 """(stamp in wall-clock ms, client, sequence, actor, counter, attempt, basis), the last four as the
 `Sibling` has them that the request made. But a first attempt that was left in doubt is remembered
-as a second one (`doubting`)."""
+as a second one (`doubting`), and one that its node may not have answered as `BEFORE_RESTART`."""
+
+BEFORE_RESTART = -1
 
 
 class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
@@ -91,19 +95,18 @@ class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
         ]
         return RecentRequests(self.floor_ms, tuple(applied))
 
-    def doubting_the_last(
-        self, node: str, *, before_ms: int, span_ms: int, entries_max: int
-    ) -> RecentRequests:
-        """The same, but what a node applied in the last `span_ms` of an earlier life stays until it
-        is settled: it may have died before it answered."""
+    def after_restart(self, node: str, *, started_ms: int, entries_max: int) -> RecentRequests:
+        """The same, but the last requests that a node applied before it started stay until they are
+        settled: it may have died before it answered. At most `entries_max` stay for that reason."""
+        room = entries_max - sum(one[5] == BEFORE_RESTART for one in self.applied)
         earlier = [
-            one for one in self.applied if one[0] < before_ms and split_actor(one[3])[0] == node
+            one for one in self.applied if one[0] < started_ms and split_actor(one[3])[0] == node
         ]
-        recent = self
-        for stamp_ms, client, sequence, _, _, attempt, _ in reversed(earlier):
-            if not attempt and stamp_ms >= earlier[-1][0] - span_ms:
-                recent = recent.doubting(client, sequence, entries_max=entries_max)
-        return recent
+        last = {one for one in earlier[-room:] if not one[5]} if room > 0 else set()
+        applied = [
+            (*one[:5], BEFORE_RESTART, one[6]) if one in last else one for one in self.applied
+        ]
+        return RecentRequests(self.floor_ms, tuple(applied))
 
     def union(self, other: RecentRequests, *, entries_max: int) -> RecentRequests:
         """What either side remembers, as far as the hard cap allows it."""

@@ -290,10 +290,9 @@ class Replica:
         before = NO_REQUESTS if local is None else decode_recent(local.recent)
         self._first_stamp_ms = self._first_stamp_ms or stamp_ms
         if len(before.applied) >= HARD_CAP_FACTOR * self.limits.recent_requests_max:
-            before = before.doubting_the_last(
+            before = before.after_restart(
                 self._ring.name,
-                before_ms=self._first_stamp_ms,
-                span_ms=self._timing.replica_timeout_ms,
+                started_ms=self._first_stamp_ms,
                 entries_max=self.limits.recent_requests_max,
             )
         hints = () if local is None else local.hints

@@ -222,6 +222,16 @@ def test_no_more_is_sent_again_than_can_be_remembered():
     assert recent.doubting(7, 1, entries_max=entries_max) == recent
 
 
+def test_restarts_keep_few_requests_and_take_no_room_from_retries():
+    recent = NO_REQUESTS
+    for number in range(1, 200):
+        recent = recent.after_restart("n1", started_ms=number * 10, entries_max=4)
+        applied = (number * 10, 7, number, "n1#1", number, 0, 0)
+        recent = recent.with_request(applied, entries_max=4, retry_window_ms=1)
+    assert len(recent.applied) <= 4 * HARD_CAP_FACTOR + 4
+    assert recent.has_room(entries_max=4)
+
+
 def test_of_the_settled_only_what_a_retry_may_ask_for_is_kept():
     recent = NO_REQUESTS
     for number in range(1, 9):
