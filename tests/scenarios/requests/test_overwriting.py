@@ -158,8 +158,7 @@ def test_it_is_not_acknowledged_if_its_successor_leaves_the_older_value():
     assert values(cluster, "k") == {b"older", b"successor"}
 
 
-def test_a_retry_that_finds_its_first_round_beside_another_version_is_not_acknowledged():
-    """It cannot tell what was there before its first attempt from what was written since."""
+def test_a_retry_that_finds_its_first_round_beside_an_older_version_is_not_acknowledged():
     cluster, _ = between_its_rounds()
     cluster.kill("n3")
     reply = cluster.put("n1", "k", "first", client=9, sequence=1, attempt=1)
@@ -167,11 +166,23 @@ def test_a_retry_that_finds_its_first_round_beside_another_version_is_not_acknow
     assert values(cluster, "k") == {b"older", b"first"}
 
 
-def test_a_retry_that_finds_its_second_round_is_acknowledged_beside_a_later_version():
-    cluster, overwrite = between_its_rounds()
-    assert isinstance(cluster.answer(overwrite.id), PutDone)
-    cluster.put("n2", "k", "later", kind=PutKind.BLIND, client=2)
+def test_a_retry_is_acknowledged_beside_a_younger_version():
+    cluster = VirtualCluster(3)
+    cluster.put("n3", "k", "first", client=9, sequence=1)
+    cluster.put("n2", "k", "younger", kind=PutKind.BLIND, client=2)
     assert cluster.put("n1", "k", "first", client=9, sequence=1, attempt=1).siblings == 2
+
+
+def test_a_retry_is_acknowledged_if_an_earlier_one_had_asked_a_read_quorum():
+    """What that quorum lacked may stay, however old it is."""
+    cluster = VirtualCluster(3)
+    cluster.isolate(["n3"])
+    cluster.put("n3", "k", "older", kind=PutKind.BLIND, w=1)
+    cluster.run_for(0.01)
+    cluster.put("n1", "k", "new", client=9, sequence=1, attempt=1)
+    cluster.heal()
+    assert cluster.run_until(lambda: len(set(cluster.copies("k").values())) == 1)
+    assert cluster.put("n2", "k", "new", client=9, sequence=1, attempt=2).siblings == 2
 
 
 def test_no_overwrite_of_a_busy_key_fails_in_a_sound_cluster():

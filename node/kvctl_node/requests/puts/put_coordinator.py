@@ -19,7 +19,7 @@ write that W acknowledged, as long as R + W > N. In sloppy mode, if fewer than R
 of those have to say it. If something new was reported, the write first gets a second dot, once,
 which covers that, too (`causality.siblings` says why a new one). Until then a reader may see both
 versions as siblings. Retries ask the replicas first (`prior_read`). An overwrite that can have no
-second dot is not answered before others have ended what it found (`older_versions`).
+second dot replicates again instead, until others have ended what it found (`older_versions`).
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ from kvctl_node.replication.replica.copies import Copy, Minted
 from kvctl_node.replication.replica.corrections import remember_unanswered, replace, retract
 from kvctl_node.requests.puts import put_answers
 from kvctl_node.requests.puts.older_versions import (
-    beside_first_round,
-    reported_from_before,
+    found_before,
+    left_by_earlier_attempt,
     still_alive,
 )
 from kvctl_node.requests.puts.prior_read import PriorRead, as_retry, copy_to_overwrite
@@ -188,8 +188,9 @@ class PutCoordinator(RequestCoordinator):
         if earlier is not None:
             request = self._request
             if request.kind == _OVERWRITE:
-                found = decode_object(earlier.record.content)
-                self._older = beside_first_round(found, (request.client, request.sequence))
+                stored = decode_object(earlier.record.content)
+                request_id = (request.client, request.sequence)
+                self._older = left_by_earlier_attempt(prior, stored, request_id)
             self._replicate(earlier, now)
         elif self._request.attempt and not prior.decides():
             self.refuse(put_answers.earlier_attempt_hidden(self.origin.request_id))
@@ -373,7 +374,7 @@ class PutCoordinator(RequestCoordinator):
             self._replicate_again(minted, now)
         elif applied is not None:
             self._fail_replicating()
-        elif older := reported_from_before(reports, self.began_wall_ms):
+        elif older := found_before(reports, self.began_wall_ms):
             self._older = older
             here.replica.adopt(self._partition, request.key, known, reports.recent)
             self._wait_for_successor(now)
