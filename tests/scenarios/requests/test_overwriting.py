@@ -5,9 +5,9 @@ import random
 import pytest
 
 from kvctl.lab.virtual_cluster import VirtualCluster
-from kvctl_node.causality.causal_context import Dot
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
 from kvctl_node.causality.recent_requests import RecentRequests, decode_recent, encode_recent
-from kvctl_node.causality.siblings import decode_object
+from kvctl_node.causality.siblings import Sibling, StoredObject, decode_object
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
 from kvctl_node.protocol.peer_messages import (
@@ -16,6 +16,8 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaPutAck,
     ReplicaPutReport,
 )
+from kvctl_node.requests.puts.older_versions import still_alive
+from tests.scenarios.repair.repairing import losing
 
 
 def watch(cluster: VirtualCluster) -> list[tuple[str, str, object]]:
@@ -173,16 +175,26 @@ def test_a_retry_is_acknowledged_beside_a_younger_version():
     assert cluster.put("n1", "k", "first", client=9, sequence=1, attempt=1).siblings == 2
 
 
-def test_a_retry_is_acknowledged_if_an_earlier_one_had_asked_a_read_quorum():
+@pytest.mark.parametrize("attempt", [0, 1], ids=["in its second round", "as a retry"])
+def test_a_retry_is_acknowledged_if_the_put_has_superseded_what_a_read_quorum_held(attempt):
     """What that quorum lacked may stay, however old it is."""
     cluster = VirtualCluster(3)
     cluster.isolate(["n3"])
-    cluster.put("n3", "k", "older", kind=PutKind.BLIND, w=1)
+    cluster.put("n3", "k", "hidden", kind=PutKind.BLIND, w=1)
+    cluster.tap = losing("n1", ReplicaPut)
+    cluster.put("n2", "k", "missed", kind=PutKind.BLIND, w=1)
     cluster.run_for(0.01)
-    cluster.put("n1", "k", "new", client=9, sequence=1, attempt=1)
+    cluster.tap = None
+    cluster.put("n1", "k", "new", client=9, sequence=1, attempt=attempt)
     cluster.heal()
     assert cluster.run_until(lambda: len(set(cluster.copies("k").values())) == 1)
-    assert cluster.put("n2", "k", "new", client=9, sequence=1, attempt=2).siblings == 2
+    assert isinstance(cluster.put("n2", "k", "new", client=9, sequence=1, attempt=2), PutDone)
+    assert values(cluster, "k") == {b"hidden", b"new"}
+
+
+def test_the_only_version_is_not_older_than_the_write_whatever_its_stamp():
+    only = StoredObject(EMPTY_CONTEXT.with_dot("n1#1", 1, 0), (Sibling("n1#1", 1, b"v"),))
+    assert not still_alive(frozenset([Dot("n1#1", 1)]), only)
 
 
 def test_no_overwrite_of_a_busy_key_fails_in_a_sound_cluster():
