@@ -17,7 +17,8 @@
 
 **A read**, `get(partition, key)`, asks in order of age: memtable, frozen memtables, then the
 `table_set`: recent answers (`answer_cache`), then the tables, newest first, where Bloom filters say
-which of them need not be opened; else not found. `scan` merges all of them.
+which of them need not be opened; else not found. `scan` merges all of them. For a prefix, the
+`key_index` of each table says in which partitions to look.
 
 Many keys go in together (`put_all`), and `may_hold` tells which of them are certainly new, without
 opening a table.
@@ -40,9 +41,10 @@ which hides what lies beneath it (`compaction`).
 **A disk that is not the one that stopped here** is known at the start: a copy that was put back, or
 a commit log whose tail is gone (`disk`). The node then rebuilds what it holds.
 
-**What it costs**, per record of 250 bytes, on one core: 2.6 µs to flush (8 with a row per record);
-0.7 µs for a get from the answer cache, 9 µs from a table, 1 µs for a key that is nowhere. A store
-of a million records takes some 80 MB of memory beside the interpreter's, with the defaults.
+**What it costs**, per record of 250 bytes, on one core: 2.6 µs to flush it, without its key index
+(8 with a row per record); 0.7 µs for a get from the answer cache, 9 µs from a table, 1 µs for a key
+that is nowhere. A store of a million records takes some 80 MB of memory beside the interpreter's,
+with the defaults.
 
 **Also here**: `formats` opens what earlier versions wrote, `past_identity` reads what a stopped
 node was, and `crash_points` names every step at which tests end the process.

@@ -25,7 +25,7 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.storage.tables.block import header_checksum, key_of
 
 RUN_KEYS: Final = 8192
-"""Sorting so many holds up the node's loop for some 3 ms."""
+"""Sorting holds up the node's loop, so a run is short."""
 ROW_KEYS: Final = 128
 FOUND_MAX: Final = 2048
 """A prefix with more keys in one table is in most partitions: the index would save little."""
