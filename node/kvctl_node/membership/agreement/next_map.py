@@ -72,10 +72,15 @@ def next_map(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Drivin
 
 
 def has_new_disk(current: ClusterMap, name: str, status: MapStatus) -> bool:
-    """Whether a member acts on a disk that the map does not list."""
+    """Whether a member acts on a disk that the map does not list.
+
+    A report from before the listed disk was admitted does not show that. It may be of a disk that
+    the node had in between; to admit that one would have the present one refused for good.
+    """
     return (
         not status.in_doubt
         and name in current.by_name
+        and status.epoch >= current.by_name[name].joined_epoch
         and not current.lists(name, status.uuid)
         and status.uuid not in current.removed
     )

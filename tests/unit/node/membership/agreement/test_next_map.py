@@ -57,6 +57,7 @@ OF_SIX = without(6, "n6")
 IN_A = without("aaaabbb", "n4")
 SWITCHED_IN_A = switch(without("aaaabb", "n1"))
 LOST_GAINER, LOST_LEAVER = declare_lost(PENDING, ["n2"]), declare_lost(SWITCHED, ["n4"])
+WITH_NEW_DISK = admit_disk(founding_map(3), "n2", "x")
 B_IS_AWAY = say("n5 n6 n7", hash=b"", whole=False, silent_s=60.0)
 assert FIRST_OF_TWO.goal is not None
 
@@ -66,6 +67,11 @@ CASES: dict[str, tuple[ClusterMap, Told, ClusterMap | str | None]] = {
     "and nothing is left to do": (finish(SWITCHED), {}, None),
     "unless there is a goal": (FIRST_OF_TWO, {}, begin(FIRST_OF_TWO, FIRST_OF_TWO.goal)),
     "a new disk is admitted": (PENDING, say("n2", uuid="x"), admit_disk(PENDING, "n2", "x")),
+    "but not by a report from before the listed one": (
+        WITH_NEW_DISK,
+        say("n2", uuid="earlier", epoch=WITH_NEW_DISK.epoch - 1),
+        None,
+    ),
     "reads wait for every gainer": (PENDING, say("n2", whole=False), "n2 does not hold"),
     "which is whole under this map": (PENDING, say("n2", hash=b""), "n2 does not hold"),
     "a row grows thinner": (THINNER, say("n1", whole=False), "too few of"),
