@@ -1,4 +1,4 @@
-"""A scan by prefix costs what it finds: counted in blocks, since time proves nothing."""
+"""A scan by prefix costs what it finds: counted in reads, since time proves nothing."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.tables import key_index, sstable
-from kvctl_node.storage.tables.block import decode_block, key_of, place_of
+from kvctl_node.storage.tables.block import Block, decode_block, key_of, place_of
 from tests.unit.node.storage.stores import flush, record
 
 PARTITIONS = 256
@@ -55,15 +55,23 @@ def alter(table, statement):
 
 
 def test_a_prefix_reads_only_the_blocks_that_have_its_keys(tmp_path, table, monkeypatch):
-    blocks = []
+    blocks, records = [], []
+    payloads = Block.payloads
 
     def count_block(header, content):
         blocks.append(header)
         return decode_block(header, content)
 
+    def count_records(block, *which):
+        found = payloads(block, *which)
+        records.extend(found)
+        return found
+
     monkeypatch.setattr(sstable, "decode_block", count_block)
+    monkeypatch.setattr(Block, "payloads", count_records)
     with closing(open_store(tmp_path)) as engine:
         assert scanned(engine, b"user:") == sorted(USERS)
+        assert len(records) == len(USERS)
         assert len(blocks) <= 2 * len(USERS), "a prefix may begin at the end of the block before"
         assert scanned(engine, b"item:") == sorted(OTHERS[:5000]), "too many for the index"
 
