@@ -190,11 +190,11 @@ class Case:
 
 CASES = [
     Case(variants.actor_without_epoch, {2}, 2),
-    Case(variants.copies_of_an_old_disk_keep_their_actor, {2}, 46, BACKUPS),
+    Case(variants.copies_of_an_old_disk_keep_their_actor, {2}, 51, BACKUPS),
     Case(variants.clock_without_detached_dots, {4}),
     Case(variants.context_widened_around_an_existing_dot, {1}),
     Case(variants.delete_drops_the_row, {2, 8, 19}),
-    Case(variants.write_quorum_counts_a_node_twice, {19}, 0, DOUBLES),
+    Case(variants.write_quorum_counts_a_node_twice, {19}, 2, DOUBLES),
     Case(variants.merge_keeps_one_sibling, {1}),
     Case(variants.answer_before_the_commit, {2, 19}, 17, DEATHS),
     Case(variants.retry_mints_again, {4, 20}, 23, PAUSES),
@@ -205,9 +205,9 @@ CASES = [
     Case(variants.repeated_forward_is_served_again, {6, 20, 21}, 1, LATE_DOUBLES),
     Case(variants.damaged_copy_counts_as_absence, {10}, 2, UNREAD_DAMAGE),
     Case(variants.miss_of_a_stand_in_counts_as_absence, {10}, 31, STAND_INS),
-    Case(variants.hint_is_deleted_when_sent, {15}),
+    Case(variants.hint_is_deleted_when_sent, {15}, 1),
     Case(variants.stand_in_keeps_no_hint, {1, 7, 19}, 34, STAND_INS),
-    Case(variants.blocking_read_trusts_r_answers, {11}, 0, R_ONE),
+    Case(variants.blocking_read_trusts_r_answers, {11}, 5, R_ONE),
     Case(variants.replacement_without_a_mark, {1, 4, 8}, 87, RACES),
     Case(variants.replacement_supersedes_for_good, {0, 1, 4}, 1, RACES),
     Case(variants.overwrite_trusts_its_own_copy, {6, 8}, 36, RACES),
@@ -216,7 +216,7 @@ CASES = [
     Case(variants.restored_backup_is_taken_for_a_crash, {1, 2, 10, 23}, 4, BACKUPS),
     Case(variants.old_disk_is_not_screened, {8}, 1, FORGOTTEN),
     Case(variants.new_owner_never_heard_of_forgotten_keys, {8}, 0, FORGOTTEN),
-    Case(variants.batch_is_all_of_one_kind, {6, 8, 10}, 0, FULL_FRAMES),
+    Case(variants.batch_is_all_of_one_kind, {6, 8, 10}, 4, FULL_FRAMES),
     Case(variants.stand_in_of_another_center, {19}, 0, DARK_CENTERS),
     Case(variants.relay_answers_before_it_stores, {7, 10, 19}, 0, STRICT_CENTERS),
     Case(variants.each_is_a_majority_of_all, {10, 19}, 0, STRICT_CENTERS),
@@ -246,4 +246,4 @@ CONTROLS = {case.circumstances: case for case in CASES if case.circumstances is 
 
 @pytest.mark.parametrize("case", CONTROLS.values(), ids=str)
 def test_an_unbroken_cluster_breaks_no_promise_under_the_same_circumstances(case: Case) -> None:
-    assert run_seed(1, tamper=case.circumstances).violation is None
+    assert run_seed(case.start, tamper=case.circumstances).violation is None

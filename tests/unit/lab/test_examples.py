@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 import pytest
 
 from kvctl.lab.examples import EXAMPLES, example_text, summary_of
 from kvctl.lab.steps.diagram import draw
+from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.script import read_script
 
 SHOWN = {
@@ -21,21 +24,26 @@ SHOWN = {
 """What some step of each has to say."""
 
 
+@cache
+def played(name: str) -> Run:
+    """Once for all tests here."""
+    return read_script(example_text(name), name).played()
+
+
 def test_each_part_of_the_store_has_its_run() -> None:
     assert {*EXAMPLES} == SHOWN.keys()
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_a_run_shows_its_part_of_the_store(name: str) -> None:
-    run = read_script(example_text(name), name).played()
-    said = [taken.said for taken in run.taken]
+    said = [taken.said for taken in played(name).taken]
     assert any(SHOWN[name] in one for one in said), said
     assert summary_of(name).endswith(".")
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_a_diagram_has_the_messages_of_its_run(name: str) -> None:
-    first, *lines = draw(read_script(example_text(name), name).played()).splitlines()
+    first, *lines = draw(played(name)).splitlines()
     assert first == "sequenceDiagram"
     assert any(arrow in line for line in lines for arrow in ("->>", "-x"))
     assert all(len(line) < 700 for line in lines)

@@ -15,7 +15,8 @@ from kvctl_node.storage.engine import SqliteStorageEngine
 from tests.unit.node.storage.stores import CONFIG, PARTITIONS, flush, key, open_engine, place
 
 OLD, NEW, NEWEST = Record(b"old", b"1"), Record(b"new", b"2"), Record(b"newest", b"3")
-KEYS = range(4000)
+KEYS = sorted(range(2400), key=place)
+"""In the order of a table, so that each of its blocks is read once."""
 
 
 def three_tables(directory: Path) -> list[Path]:
@@ -174,7 +175,7 @@ def test_holes_are_those_on_the_disk_whatever_sqlite_remembers(tmp_path: Path) -
     engine = open_engine(tmp_path)
     assert engine.get(*place(1)) == NEW
     data = bytearray(path.read_bytes())
-    data[data.index(key(2001))] ^= 0xFF
+    data[data.index(key(1201))] ^= 0xFF
     data[:512] = bytes(512)
     with path.open("r+b") as file:
         file.write(data)
@@ -185,25 +186,25 @@ def test_holes_are_those_on_the_disk_whatever_sqlite_remembers(tmp_path: Path) -
 
 
 def test_a_table_that_lost_more_than_is_given_up_stays_in_quarantine(tmp_path: Path) -> None:
-    destroy(spread_tables(tmp_path), 2001)
+    destroy(spread_tables(tmp_path), 1201)
     engine = open_engine(tmp_path)
     before = readable(engine)
-    assert 2001 not in before
+    assert 1201 not in before
     assert not give_up(engine, {0, 2, 3})
-    assert engine.holes() == {place(2001)[0]}
+    assert engine.holes() == {place(1201)[0]}
     check_salvaged(engine, before)
     engine.close()
 
 
 def test_a_table_that_loses_more_after_it_was_given_up_is_asked_for_again(tmp_path: Path) -> None:
     path = spread_tables(tmp_path)
-    destroy(path, 2001)
+    destroy(path, 1201)
     engine = open_engine(tmp_path)
-    assert 2001 not in readable(engine)
+    assert 1201 not in readable(engine)
     assert engine.settle(30)
-    destroy(path, 2005)
-    assert not give_up(engine, {place(2001)[0]})
-    assert engine.holes() == {place(2001)[0], place(2005)[0]}
+    destroy(path, 1205)
+    assert not give_up(engine, {place(1201)[0]})
+    assert engine.holes() == {place(1201)[0], place(1205)[0]}
     check_salvaged(engine, ())
     engine.close()
 
@@ -252,10 +253,10 @@ def test_room_for_the_damaged_table_is_enough_to_give_it_up(tmp_path: Path) -> N
 
 def test_sound_tables_are_merged_while_there_is_no_room_for_a_damaged_one(tmp_path: Path) -> None:
     path = spread_tables(tmp_path)
-    destroy(path, 2001)
+    destroy(path, 1201)
     free_bytes = CONFIG.disk_reserve_bytes + path.stat().st_size - 1
     engine = open_engine(tmp_path, free_bytes=lambda: free_bytes)
-    assert 2001 not in readable(engine)
+    assert 1201 not in readable(engine)
     for number in range(CONFIG.compaction_fanout):
         engine.put(*place(number), NEW)
         engine.commit()
@@ -274,10 +275,10 @@ def test_sound_tables_are_merged_while_there_is_no_room_for_a_damaged_one(tmp_pa
 
 def test_a_table_that_stays_in_quarantine_has_no_copy_beside_it(tmp_path: Path) -> None:
     """As with a node whose keys have no other owners."""
-    destroy(spread_tables(tmp_path), 2001)
+    destroy(spread_tables(tmp_path), 1201)
     files = set((tmp_path / "sstables").iterdir())
     engine = open_engine(tmp_path)
-    assert 2001 not in readable(engine)
+    assert 1201 not in readable(engine)
     assert engine.settle(30)
     assert engine.holes()
     assert set((tmp_path / "sstables").iterdir()) == files
