@@ -2,7 +2,7 @@
 
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.siblings import decode_object, encode_context
-from kvctl_node.protocol.client_messages import GetDone
+from kvctl_node.protocol.client_messages import Failed, GetDone
 
 
 def values(reply):
@@ -11,6 +11,12 @@ def values(reply):
     if not reply.content:
         return []
     return [s.value.decode() for s in decode_object(reply.content).siblings if s.value is not None]
+
+
+def failure_of(reply):
+    """The kind of failure that an answer has to be."""
+    assert isinstance(reply, Failed), reply
+    return reply.kind
 
 
 def token_of(cluster, key, reply):

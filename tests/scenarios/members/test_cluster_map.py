@@ -7,7 +7,9 @@ import msgspec
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone
+from tests.scenarios.answers import failure_of
 from tests.scenarios.members.test_moving import newest
+from tests.scenarios.repair.repairing import wipe
 
 
 def agree(cluster: VirtualCluster, epoch: int) -> bool:
@@ -16,17 +18,10 @@ def agree(cluster: VirtualCluster, epoch: int) -> bool:
     return all(one is not None and one == acting[0] and one.epoch == epoch for one in acting)
 
 
-def replace_disk(cluster: VirtualCluster, name: str) -> None:
-    cluster.kill(name)
-    cluster.wipe(name)
-    cluster.start(name)
-
-
-def test_a_new_disk_is_voted_in_and_the_ring_stays_as_it_is():
-    cluster = VirtualCluster(3)
+def test_a_new_disk_is_voted_in_and_the_ring_stays_as_it_is(cluster):
     ring = cluster.ring
     old = cluster.node("n2").identity.storage_uuid
-    replace_disk(cluster, "n2")
+    wipe(cluster, "n2")
     new = cluster.node("n2").identity.storage_uuid
     assert cluster.run_until(lambda: agree(cluster, 2), 20)
     assert newest(cluster, "n1").lists("n2", new)
@@ -35,9 +30,8 @@ def test_a_new_disk_is_voted_in_and_the_ring_stays_as_it_is():
     assert cluster.node("n2").ring_epoch == 1
 
 
-def test_the_map_outlives_a_restart_of_everybody():
-    cluster = VirtualCluster(3)
-    replace_disk(cluster, "n3")
+def test_the_map_outlives_a_restart_of_everybody(cluster):
+    wipe(cluster, "n3")
     assert cluster.run_until(lambda: agree(cluster, 2), 20)
     for name in cluster.running():
         cluster.kill(name)
@@ -47,15 +41,13 @@ def test_the_map_outlives_a_restart_of_everybody():
     assert agree(cluster, 2)
 
 
-def test_once_members_have_changed_a_new_disk_serves_nothing_before_it_knows_the_map():
-    cluster = VirtualCluster(3)
+def test_once_members_have_changed_a_new_disk_serves_nothing_before_it_knows_the_map(cluster):
     cluster.config = msgspec.structs.replace(cluster.config, members_changed=True)
     cluster.kill("n3")
-    replace_disk(cluster, "n2")
+    wipe(cluster, "n2")
     cluster.run_for(10)
     refused = cluster.put("n2", "k", "v", w=1)
-    assert isinstance(refused, Failed)
-    assert refused.kind == FailureKind.UNAVAILABLE
+    assert failure_of(refused) == FailureKind.UNAVAILABLE
     assert "who owns what" in refused.message
     assert isinstance(cluster.put("n1", "k", "v"), Failed), "nobody counts on n2 either"
     cluster.start("n3")

@@ -10,7 +10,7 @@ from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.config import LimitsConfig
 from kvctl_node.config.data_centers import Level
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone
+from kvctl_node.protocol.client_messages import GetDone, PutDone
 from kvctl_node.protocol.peer_messages import (
     PeerMessage,
     RelayedPut,
@@ -20,8 +20,9 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaPuts,
 )
 from kvctl_node.protocol.repair_messages import HandoffPut
-from tests.scenarios.answers import values
+from tests.scenarios.answers import failure_of, values
 from tests.scenarios.frames import Tap, ask, gets, puts
+from tests.scenarios.repair.repairing import hints, watch
 from tests.simulation import broken_variants as broken
 from tests.simulation.broken_variants import Variant
 from tests.simulation.options import TIMING
@@ -48,8 +49,9 @@ def put_locally(cluster: VirtualCluster, count: int, value: str = "v") -> list[s
     return keys
 
 
-def hints(cluster: VirtualCluster) -> int:
-    return sum(host.node.parts.handoff.count for host in cluster.hosts.values() if host.node)
+def crossing(seen: list[tuple[str, str, PeerMessage]]) -> list[PeerMessage]:
+    """Those of the watched messages that went from one center to the other."""
+    return [message for sender, receiver, message in seen if (sender in A) != (receiver in A)]
 
 
 def test_a_stand_in_is_of_the_same_center() -> None:
@@ -71,8 +73,7 @@ def test_a_center_goes_on_by_itself_and_the_other_learns_of_it_later(mode: str) 
     assert values(cluster.get("n2", "k", r=Level.LOCAL)) == ["of a"]
     assert values(cluster.get("n5", "k", r=Level.LOCAL)) == ["of b"]
     for level in (Level.QUORUM, Level.EACH):
-        refused = cluster.put("n1", "other", "v", w=level)
-        assert isinstance(refused, Failed) and refused.kind == FailureKind.UNAVAILABLE
+        assert failure_of(cluster.put("n1", "other", "v", w=level)) == FailureKind.UNAVAILABLE
     assert not any(cluster.copies("other").values())
     cluster.heal()
     assert cluster.run_until(lambda: hints(cluster) == 0, 30)
@@ -83,10 +84,7 @@ def test_a_center_goes_on_by_itself_and_the_other_learns_of_it_later(mode: str) 
 @pytest.mark.parametrize(
     ("level", "said"),
     [
-        (
-            Level.EACH,
-            "0 of 3 replicas in the data center b acknowledged, a majority",
-        ),
+        (Level.EACH, "0 of 3 replicas in the data center b acknowledged, a majority"),
         (Level.QUORUM, "3 of W=4 replicas acknowledged"),
     ],
 )
@@ -95,25 +93,18 @@ def test_a_put_in_doubt_says_where_acknowledgements_lack(
 ) -> None:
     cluster.isolate(A)  # and nobody has noticed it yet
     reply = cluster.put("n1", "k", "v", w=level)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
+    assert failure_of(reply) == FailureKind.INDETERMINATE
     assert reply.message.startswith(said)
 
 
 def test_a_local_read_asks_nobody_far_away(cluster: VirtualCluster) -> None:
     for number in range(8):
         assert isinstance(cluster.put("n1", f"k{number}", "v", w=Level.EACH), PutDone)
-    asked: set[tuple[str, str]] = set()
-
-    def note(sender: str, receiver: str, message: PeerMessage) -> bool:
-        if isinstance(message, ReplicaGet | ReplicaGets):
-            asked.add((sender, receiver))
-        return True
-
-    cluster.tap = note
+    asked = watch(cluster, ReplicaGet, ReplicaGets)
     assert values(cluster.get("n1", "k1", r=Level.LOCAL)) == ["v"]
     for reply in ask(cluster, *gets(cluster, *(f"k{n}" for n in range(8)), r=Level.LOCAL)):
         assert values(reply) == ["v"]
-    assert asked == {("n1", "n2"), ("n1", "n3")}
+    assert {(sender, receiver) for sender, receiver, _ in asked} == {("n1", "n2"), ("n1", "n3")}
 
 
 @pytest.mark.parametrize("is_noticed", [False, True])
@@ -142,17 +133,10 @@ def test_what_a_dark_center_misses_crosses_the_link_once() -> None:
     darken(cluster)
     keys = put_locally(cluster, 8)
     assert hints(cluster) == len(keys)
-    crossed: list[bytes] = []
-
-    def note(sender: str, receiver: str, message: PeerMessage) -> bool:
-        if isinstance(message, HandoffPut) and (sender in A) != (receiver in A):
-            crossed.append(message.key)
-        return True
-
-    cluster.tap = note
+    handed = watch(cluster, HandoffPut)
     cluster.heal()
     assert cluster.run_until(lambda: hints(cluster) == 0, 30)
-    assert sorted(crossed) == [key.encode() for key in keys]
+    assert sorted(one.key for one in crossing(handed)) == [key.encode() for key in keys]
     assert all(len(cluster.copies(key)) == 5 for key in keys)
     assert all(all(cluster.copies(key).values()) for key in keys)
 
@@ -223,27 +207,18 @@ def test_puts_of_one_frame_that_need_a_dark_center_are_all_refused(
 ) -> None:
     darken(cluster)
     for reply in ask(cluster, *puts(cluster, "k1", "k2", "k3", w=level)):
-        assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+        assert failure_of(reply) == FailureKind.UNAVAILABLE
 
 
 def test_a_put_crosses_the_link_once(cluster: VirtualCluster) -> None:
-    crossed: list[PeerMessage] = []
-
-    def note(sender: str, receiver: str, message: PeerMessage) -> bool:
-        is_put = isinstance(message, ReplicaPut | ReplicaPuts | RelayedPut)
-        if is_put and (sender in A) != (receiver in A):
-            crossed.append(message)
-        return True
-
-    cluster.tap = note
     for level in (Level.LOCAL, Level.QUORUM, Level.EACH):
-        crossed.clear()
+        sent = watch(cluster, ReplicaPut, ReplicaPuts, RelayedPut)
         assert isinstance(cluster.put("n1", f"k{level}", "v", w=level), PutDone)
         replies = ask(cluster, *puts(cluster, *(f"{level} {n}" for n in range(8)), w=level))
         assert all(isinstance(reply, PutDone) for reply in replies)
         cluster.run_for(1)
         assert all(cluster.copies(f"k{level}").values())
-        assert len(crossed) == 2, "the put alone, and those that came together"
+        assert len(crossing(sent)) == 2, "the put alone, and those that came together"
 
 
 @pytest.mark.parametrize("lost", [ReplicaPut, RelayedPut])
@@ -274,8 +249,7 @@ def test_a_request_is_handed_on_within_its_center() -> None:
 
 
 def test_a_level_makes_no_sense_where_there_is_one_center() -> None:
-    refused = VirtualCluster(3).put("n1", "k", "v", w=Level.LOCAL)
-    assert isinstance(refused, Failed) and refused.kind == FailureKind.INVALID
+    assert failure_of(VirtualCluster(3).put("n1", "k", "v", w=Level.LOCAL)) == FailureKind.INVALID
 
 
 def test_a_center_keeps_what_it_acknowledged_when_its_power_fails() -> None:
@@ -294,7 +268,7 @@ def test_one_center_does_not_acknowledge_for_the_other() -> None:
     cluster = VirtualCluster(dc="aaabbb")
     cluster.tap = lambda sender, receiver, _: sender not in ("n5", "n6") or receiver in B
     failed = cluster.put("n1", "k", "v", w=Level.EACH, timeout_s=0.6)
-    assert isinstance(failed, Failed) and failed.kind == FailureKind.INDETERMINATE
+    assert failure_of(failed) == FailureKind.INDETERMINATE
 
 
 CAUGHT_BY: dict[Variant, Callable[[], None]] = {

@@ -10,16 +10,14 @@ from kvctl_node.ownership.topology.cluster_map import Phase
 from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, ChangesAnswer
 from kvctl_node.protocol.client_messages import ClientSetQuorum, Failed, PutDone
 from kvctl_node.protocol.peer_messages import PeerMessage, PingAck
-from tests.scenarios.answers import values
+from tests.scenarios.answers import failure_of, values
 from tests.scenarios.members.test_moving import at_rest, newest
-from tests.scenarios.repair.repairing import wipe
+from tests.scenarios.repair.repairing import restart, wipe
 from tests.simulation.options import TIMING
 
 
 def progress(cluster: VirtualCluster, name: str) -> ChangesAnswer:
-    answer = cluster.command(name, CHANGES)
-    assert isinstance(answer, ChangesAnswer)
-    return answer
+    return cluster.command(name, CHANGES)
 
 
 def test_a_dead_server_that_was_removed_is_refused_for_good_when_it_returns() -> None:
@@ -32,8 +30,7 @@ def test_a_dead_server_that_was_removed_is_refused_for_good_when_it_returns() ->
     assert cluster.run_until(lambda: progress(cluster, "n1").lost == ("n4",), 10)
     plan = cluster.change_members("n1", remove=("n4",))
     assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
-    cluster.kill("n1")
-    cluster.start("n1")
+    restart(cluster, "n1")
     cluster.start("n4")
     cluster.run_for(5)
     refused = cluster.put("n4", "k", "late")
@@ -102,9 +99,7 @@ def test_a_put_that_waited_for_a_joiner_is_not_stored_after_its_time() -> None:
     assert request.id not in cluster.replies
     cluster.tap = None
     cluster.resume("n1")
-    refused = cluster.answer(request.id)
-    assert isinstance(refused, Failed)
-    assert refused.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.answer(request.id)) == FailureKind.UNAVAILABLE
     cluster.run_for(5)
     assert set(cluster.copies("k").values()) == {None}
 

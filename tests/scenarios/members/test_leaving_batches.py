@@ -33,7 +33,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaPuts,
     ReplicaSame,
 )
-from tests.scenarios.answers import values
+from tests.scenarios.answers import failure_of, values
 from tests.scenarios.frames import (
     KEYS,
     Tap,
@@ -44,6 +44,7 @@ from tests.scenarios.frames import (
     puts,
     write_behind_back,
 )
+from tests.scenarios.repair.repairing import agree_on, watch
 
 
 @pytest.fixture
@@ -81,7 +82,7 @@ def test_what_one_replica_holds_besides_is_merged_and_mended_and_the_rest_is_ans
     assert len(values(read[5])) >= 2
     assert tap.kinds[ReplicaGetReply] == 2
     cluster.run_for(0.5)
-    assert len(set(cluster.copies("k5").values())) == 1
+    assert agree_on(cluster, "k5")
     assert len(values(cluster.get("n1", "k5"))) == 3
 
 
@@ -97,7 +98,7 @@ def test_a_copy_that_differs_after_the_answer_is_mended_all_the_same(
     say(cluster, "n3", ReplicaSame(batch_id, [2]), ReplicaGetReply(batch_id, 1, theirs, b"", 2))
     cluster.run_for(0.5)
     assert len(values(cluster.get("n2", "k2"))) == 2
-    assert len(set(cluster.copies("k2").values())) == 1
+    assert agree_on(cluster, "k2")
     assert in_flight(cluster) == 0
 
 
@@ -135,9 +136,7 @@ def test_when_replicas_are_lost_every_get_fails_by_itself(cluster: VirtualCluste
     cluster.node("n1").check_invariants()
     cluster.kill("n3")
     for one in requests:
-        failed = cluster.answer(one.id)
-        assert isinstance(failed, Failed)
-        assert failed.kind == FailureKind.UNAVAILABLE
+        assert failure_of(cluster.answer(one.id)) == FailureKind.UNAVAILABLE
     assert in_flight(cluster) == 0
 
 
@@ -195,7 +194,7 @@ def test_late_answers_to_the_first_round_count_nothing_in_the_second(
     hints = cluster.hosts["n1"].storage.hints
     assert {one.target for one in hints.queues()} == {"n2", "n3"}
     assert cluster.run_until(lambda: not hints.queues(), 30.0)
-    assert [values(cluster.get("n2", "k4", r=3))] == [["new of k4"]]
+    assert values(cluster.get("n2", "k4", r=3)) == ["new of k4"]
 
 
 def test_requests_of_a_frame_keep_the_quorum_they_started_with() -> None:
@@ -217,14 +216,7 @@ def test_who_has_more_time_is_answered_though_another_of_the_frame_has_less(
     ask(cluster, *puts(cluster, "short", "long"))
     cluster.run_for(0.1)
     cluster.latency_s = (0.6, 0.6)
-    deadlines_ms: dict[type, int] = {}
-
-    def note(_sender: str, _receiver: str, message: PeerMessage) -> bool:
-        if isinstance(message, ReplicaGets | ReplicaPuts):
-            deadlines_ms[type(message)] = message.deadline_ms
-        return True
-
-    cluster.tap = note
+    sent = watch(cluster, ReplicaGets, ReplicaPuts)
     latest_ms = cluster.now.wall_ms + cluster.config.timing.replica_timeout_ms
     (short,) = gets(cluster, "short", timeout_s=1.05)
     (long,) = gets(cluster, "long", timeout_s=5.0)
@@ -237,6 +229,7 @@ def test_who_has_more_time_is_answered_though_another_of_the_frame_has_less(
     assert isinstance(cluster.answer(long.id), GetDone)
     assert isinstance(cluster.answer(put_short.id), Failed)
     assert isinstance(cluster.answer(put_long.id), PutDone)
+    deadlines_ms = {type(one): one.deadline_ms for _, _, one in sent}
     assert deadlines_ms == {ReplicaGets: latest_ms, ReplicaPuts: latest_ms}
 
 
@@ -282,8 +275,7 @@ def test_frames_over_links_that_lose_messages_leave_no_replica_behind(seed: int)
     cluster.tap = None
     stores = [host.storage for host in cluster.hosts.values()]
     assert cluster.run_until(lambda: not any(one.hints.queues() for one in stores), 60.0)
-    for key in KEYS:
-        assert len(set(cluster.copies(key).values())) == 1, key
+    assert agree_on(cluster, *KEYS)
 
 
 def test_of_several_batches_in_a_frame_the_right_put_leaves() -> None:

@@ -13,7 +13,7 @@ from kvctl_node.causality.siblings import decode_object
 from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.protocol.repair_messages import MerkleQuery, RepairKeys
 from tests.scenarios.members.steered_moves import KEY, Stage
-from tests.scenarios.repair.repairing import damage, events
+from tests.scenarios.repair.repairing import damage, events, restart
 
 
 def a_table(stage: Stage) -> None:
@@ -44,8 +44,7 @@ def test_it_counts_in_no_read_until_it_was_compared_again(
     )
     loses(stage)
     if restarts:
-        cluster.kill(stage.d)
-        cluster.start(stage.d)
+        restart(cluster, stage.d)
     stage.learn(stage.switched)
     replica = cluster.node(stage.d).parts.replica
     assert not replica.witness(stage.partition, KEY.encode())[1]

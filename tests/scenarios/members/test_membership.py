@@ -7,6 +7,7 @@ from kvctl_node.membership.failure_detector import Belief
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.protocol.peer_messages import PingAck
+from tests.scenarios.repair.repairing import put_back_an_earlier_life
 
 UP, SUSPECT, DOWN = Belief.UP, Belief.SUSPECT, Belief.DOWN
 DETECTION_MAX_S = 5.0
@@ -141,15 +142,7 @@ def test_stalls_of_two_seconds_never_make_anybody_down():
 
 def test_a_restored_old_disk_learns_from_its_peers_that_it_is_old():
     cluster = settled(3)
-    host = cluster.hosts["n2"]
-    backup = host.storage.image()
-    for _ in range(3):
-        cluster.kill("n2")
-        cluster.start("n2")
-        cluster.run_for(1)
-    cluster.kill("n2")
-    cluster.restore("n2", backup)
-    host.known_generation = host.known_actor_epoch = 0
+    put_back_an_earlier_life(cluster, "n2")
     cluster.start("n2")
     assert cluster.node("n2").identity.generation == 2
     cluster.run_for(0.1)
@@ -161,9 +154,8 @@ def test_a_restored_old_disk_learns_from_its_peers_that_it_is_old():
     assert row["n2"].generation == identity.generation
 
 
-def test_nodes_that_start_together_find_each_other_at_once():
+def test_nodes_that_start_together_find_each_other_at_once(cluster):
     """n1's link came up first, so n2 could not answer; when n2's comes up, n1 asks once more."""
-    cluster = VirtualCluster(3)
     cluster.tap = lambda sender, receiver, message: (
         not ((sender, receiver) == ("n2", "n1") and isinstance(message, PingAck))
     )

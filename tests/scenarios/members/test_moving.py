@@ -13,12 +13,7 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.ownership.topology.cluster_map import ClusterMap, Phase
 from kvctl_node.ownership.topology.planning import make_plan
-from kvctl_node.protocol.client_messages import (
-    ClientDescribe,
-    Description,
-    Failed,
-    PutDone,
-)
+from kvctl_node.protocol.client_messages import ClientDescribe, Description, Failed, PutDone
 from kvctl_node.protocol.map_messages import MapMessage
 from kvctl_node.protocol.peer_messages import (
     PeerMessage,

@@ -1,4 +1,4 @@
-"""Steps that scenarios of repair share: commands, disks damaged or wiped, messages lost."""
+"""Steps that scenarios share: commands, nodes away, disks damaged or wiped, messages lost."""
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.siblings import EMPTY_OBJECT, encode_object, put_version
@@ -44,6 +44,11 @@ def place_of(cluster, key):
     return cluster.ring.partition_of(encoded), encoded
 
 
+def outsider_of(cluster, key):
+    """A node that is no owner of the key."""
+    return next(name for name in cluster.hosts if name not in cluster.copies(key))
+
+
 def store(cluster, name, key, content):
     """Put an object on one node's disk, past the network."""
     cluster.node(name).parts.replica.apply(*place_of(cluster, key), content, b"", b"")
@@ -62,6 +67,16 @@ def everywhere(cluster, key):
 def events(cluster, kind):
     """What all nodes told of this kind, in order."""
     return [fields for _, what, fields in cluster.events if what == kind]
+
+
+def hints(cluster):
+    """How many all running nodes keep."""
+    return sum(cluster.node(name).parts.handoff.count for name in cluster.running())
+
+
+def agree_on(cluster, *keys):
+    """Whether all owners hold the same of each key."""
+    return all(len(set(cluster.copies(key).values())) == 1 for key in keys)
 
 
 def version(value, actor="n1#1"):
@@ -88,6 +103,29 @@ def wipe(cluster, name):
     cluster.start(name)
 
 
+def restart(cluster, name):
+    cluster.kill(name)
+    cluster.start(name)
+
+
+def cut_off(cluster, *names):
+    """These nodes and the rest cannot reach each other, and have noticed it."""
+    cluster.isolate(names)
+    cluster.run_for(6)
+
+
+def put_back_an_earlier_life(cluster, name):
+    """A node is down, with the disk of three restarts ago. Only its peers know of these."""
+    host = cluster.hosts[name]
+    backup = host.storage.image()
+    for _ in range(3):
+        restart(cluster, name)
+        cluster.run_for(1)
+    cluster.kill(name)
+    cluster.restore(name, backup)
+    host.known_generation = host.known_actor_epoch = 0
+
+
 def say(cluster, sender, receiver, *messages):
     """These messages arrive, as if the sender had just sent them."""
     cluster.network.send(sender, receiver, cluster.node(sender).ring_epoch, list(messages), b"")
@@ -100,8 +138,13 @@ def losing(receiver, *kinds):
 
 
 def watch(cluster, *kinds):
+    """Every message of these kinds from now on: (sender, receiver, message). None is lost."""
     seen = []
-    cluster.tap = lambda sender, receiver, message: (
-        seen.append((sender, receiver, message)) or True if isinstance(message, kinds) else True
-    )
+
+    def note(sender, receiver, message):
+        if isinstance(message, kinds):
+            seen.append((sender, receiver, message))
+        return True
+
+    cluster.tap = note
     return seen

@@ -23,6 +23,7 @@ from kvctl_node.replication.replica.conflicts import COUNTED
 from tests.scenarios.repair.repairing import (
     BY_COMMAND_ONLY,
     admin,
+    agree_on,
     compare,
     damage,
     events,
@@ -241,7 +242,7 @@ def test_a_background_round_repairs_what_hints_missed():
     for name in ("n1", "n2"):
         store(cluster, name, "k", version(b"v"))
     assert cluster.run_until(lambda: events(cluster, "keys_repaired"), 60)
-    assert len(set(cluster.copies("k").values())) == 1
+    assert agree_on(cluster, "k")
     assert [fields["count"] for fields in events(cluster, "keys_repaired")] == [1]
 
 
@@ -254,7 +255,7 @@ def test_a_background_round_ignores_keys_that_differ_only_because_writes_are_in_
         assert isinstance(cluster.put("n1", f"k{number}", "v"), PutDone)
         moved = watch(cluster, RepairKeys)
         cluster.run_for(12)
-        assert len(set(cluster.copies(f"k{number}").values())) == 1
+        assert agree_on(cluster, f"k{number}")
         assert moved == []
     rounds = events(cluster, "merkle_round")
     assert [one for one in rounds if one["leaves_differing"]], "the difference was seen"
@@ -270,9 +271,7 @@ def test_a_data_center_that_lacks_much_gets_all_of_it_in_one_round(monkeypatch):
             store(cluster, name, key.encode(), version(b"v"))
     moved = watch(cluster, RepairKeys)
     interval_s = RepairConfig().compare_interval_ms / 1000
-    assert cluster.run_until(
-        lambda: all(len(set(cluster.copies(key).values())) == 1 for key in keys), interval_s / 2
-    )
+    assert cluster.run_until(lambda: agree_on(cluster, *keys), interval_s / 2)
     first: dict[str, str] = {}
     for sender, receiver, _ in moved:
         first.setdefault(sender, receiver)
@@ -282,8 +281,7 @@ def test_a_data_center_that_lacks_much_gets_all_of_it_in_one_round(monkeypatch):
 # ------------------------------------------------------------------ conflicts
 
 
-def test_conflicts_from_before_they_were_counted_are_found_while_the_tree_is_built():
-    cluster = VirtualCluster(3)
+def test_conflicts_from_before_they_were_counted_are_found_while_the_tree_is_built(cluster):
     for value in ("one", "two"):
         cluster.put("n1", "k", value, kind=PutKind.BLIND, w=3)
     cluster.put("n1", "other", "v", w=3)
@@ -299,17 +297,14 @@ def test_conflicts_from_before_they_were_counted_are_found_while_the_tree_is_bui
     assert storage.image().metadata[COUNTED] == b"1"
 
 
-def test_only_what_readers_see_as_a_conflict_is_counted():
+def test_only_what_readers_see_as_a_conflict_is_counted(cluster):
     """Two tombstones are a deleted key, and a write minted twice for its retry is one write."""
-    cluster = VirtualCluster(3)
     for kind in (PutKind.OVERWRITE, PutKind.BLIND):
         cluster.put("n1", "deleted twice", None, kind=kind, w=3)
         cluster.put("n1", "in conflict", "v", kind=kind, w=3)
     cluster.isolate(["n1"])
     for via in ("n1", "n2"):
-        once = cluster.put_request("retried", "v", kind=PutKind.BLIND, w=1, sequence=7)
-        cluster.send(via, once)
-        cluster.answer(once.id)
+        cluster.put(via, "retried", "v", kind=PutKind.BLIND, w=1, sequence=7)
     cluster.heal()
 
     def siblings(key):

@@ -9,8 +9,8 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind, ScanDone
 from kvctl_node.protocol.repair_messages import MerkleReply
 from kvctl_node.replication.replica.doubted_copies import DOUBTED_MAX
-from tests.scenarios.answers import values
-from tests.scenarios.repair.repairing import damage, events, store, version
+from tests.scenarios.answers import failure_of, values
+from tests.scenarios.repair.repairing import cut_off, damage, events, restart, store, version
 
 
 def doubted(cluster, name):
@@ -21,13 +21,11 @@ def one_damaged_one_stale_one_away():
     """n1 and n2 acknowledged v2; n1's record is damaged, n2 is cut off, n3 has v1."""
     cluster = VirtualCluster(3)
     cluster.put("n2", "k", "v1", w=3)
-    cluster.isolate(["n3"])
-    cluster.run_for(6)
+    cut_off(cluster, "n3")
     done = cluster.put("n2", "k", "v2")
     assert isinstance(done, PutDone) and set(done.acked) == {"n1", "n2"}
     cluster.heal()
-    cluster.isolate(["n2"])
-    cluster.run_for(6)
+    cut_off(cluster, "n2")
     damage(cluster, "n1", "k")
     return cluster
 
@@ -40,7 +38,7 @@ def test_a_read_does_not_miss_what_a_damaged_replica_had_acknowledged(via):
     assert cluster.copies("k")["n1"] == cluster.copies("k")["n3"]
     assert b"k" in doubted(cluster, "n1")
     for reply in (cluster.get(via, "k"), cluster.scan("n3")):
-        assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+        assert failure_of(reply) == FailureKind.UNAVAILABLE
     cluster.heal()
     assert cluster.run_until(lambda: not doubted(cluster, "n1"), 30)
     assert values(cluster.get(via, "k")) == ["v2"]
@@ -58,8 +56,7 @@ def test_an_overwriting_put_does_not_take_a_doubted_copy_for_all_there_is(via, k
     cluster = one_damaged_one_stale_one_away()
     cluster.get("n3", "k")
     cluster.run_for(2)
-    reply = cluster.put(via, "k", "v3")
-    assert isinstance(reply, Failed) and reply.kind == kind
+    assert failure_of(cluster.put(via, "k", "v3")) == kind
     stored = kind == FailureKind.INDETERMINATE
     cluster.heal()
     assert cluster.run_until(lambda: not doubted(cluster, "n1"), 30)
@@ -71,8 +68,7 @@ def test_a_doubted_key_stays_so_over_a_restart_and_other_keys_are_not_concerned(
     assert isinstance(cluster.put("n3", "other", "v"), PutDone)
     cluster.put("n1", "k", "blind", kind=PutKind.BLIND)
     cluster.run_for(1)
-    cluster.kill("n1")
-    cluster.start("n1")
+    restart(cluster, "n1")
     cluster.run_for(3)
     assert b"k" in doubted(cluster, "n1")
     assert isinstance(cluster.get("n3", "k"), Failed)
@@ -83,8 +79,7 @@ def test_a_doubted_key_stays_so_over_a_restart_and_other_keys_are_not_concerned(
     assert [one["count"] for one in events(cluster, "copies_proven")] == [1]
 
 
-def test_a_comparison_that_was_under_way_when_the_copy_was_damaged_again_proves_nothing():
-    cluster = VirtualCluster(3)
+def test_a_comparison_that_was_under_way_when_the_copy_was_damaged_again_proves_nothing(cluster):
     cluster.put("n1", "k", "v1", w=3)
     cluster.run_for(20)
     damage(cluster, "n2", "k")
@@ -114,8 +109,7 @@ def test_a_comparison_that_was_under_way_when_the_copy_was_damaged_again_proves_
 def test_two_damaged_replicas_do_not_prove_each_other():
     cluster = VirtualCluster(3, r=1, w=3)
     cluster.put("n2", "k", "v2")
-    cluster.isolate(["n2"])
-    cluster.run_for(6)
+    cut_off(cluster, "n2")
     for name in ("n1", "n3"):
         damage(cluster, name, "k")
         cluster.put(name, "k", "later", kind=PutKind.BLIND, w=1)
@@ -128,19 +122,16 @@ def test_two_damaged_replicas_do_not_prove_each_other():
 
 
 @pytest.mark.slow
-def test_a_node_with_too_many_damaged_records_rebuilds_itself():
+def test_a_node_with_too_many_damaged_records_rebuilds_itself(cluster):
     """It has noted so before the put is answered that found the last of them."""
-    cluster = VirtualCluster(3)
     keys = [f"k{number}" for number in range(DOUBTED_MAX + 1)]
     for key in keys:
         cluster.put("n1", key, "v1", w=3)
-    cluster.isolate(["n3"])
-    cluster.run_for(6)  # with too few owners in reach, damage is not given up as a whole
+    cut_off(cluster, "n3")  # with too few owners in reach, damage is not given up as a whole
     damage(cluster, "n1", *keys)
     for key in keys:
         assert isinstance(cluster.put("n1", key, "v2", kind=PutKind.BLIND, w=1), PutDone)
-    cluster.kill("n1")
-    cluster.start("n1")
+    restart(cluster, "n1")
     replica = cluster.node("n1").parts.replica
     assert cluster.node("n1").parts.filling.loss == "too many of its records were damaged"
     assert replica.unproven and len(replica.doubted) <= DOUBTED_MAX
@@ -149,11 +140,9 @@ def test_a_node_with_too_many_damaged_records_rebuilds_itself():
     assert sorted(values(cluster.get("n1", keys[-1], r=3))) == ["v1", "v2"]
 
 
-def test_a_hint_whose_note_was_damaged_does_not_outlast_its_target():
+def test_a_hint_whose_note_was_damaged_does_not_outlast_its_target(cluster):
     """n3 leaves the row while n1 keeps a hint for it, whose note was in a damaged record."""
-    cluster = VirtualCluster(3)
-    cluster.isolate(["n3"])
-    cluster.run_for(6)
+    cut_off(cluster, "n3")
     cluster.put("n1", "k", "v1")
     damage(cluster, "n1", "k")
     cluster.put("n1", "k", "v2")

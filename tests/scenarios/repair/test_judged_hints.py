@@ -27,9 +27,7 @@ class JudgedCluster(VirtualCluster, JudgedHosts):
         """A write that b misses, as it is dark."""
         self.isolate({"n1", "n2", "n3"})
         self.run_for(10)
-        request = self.put_request(KEY, "v", w=Level.LOCAL)
-        self.send("n1", request)
-        assert isinstance(self.answer(request.id), PutDone)
+        assert isinstance(self.put("n1", KEY, "v", w=Level.LOCAL), PutDone)
         assert self.targets() == ["@b"]
 
     def targets(self) -> list[str]:

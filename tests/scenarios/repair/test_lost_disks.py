@@ -13,8 +13,8 @@ from kvctl_node.protocol.repair_messages import (
     MerkleReply,
     RepairKeysReply,
 )
-from tests.scenarios.answers import values
-from tests.scenarios.repair.repairing import events, fill, wipe
+from tests.scenarios.answers import failure_of, values
+from tests.scenarios.repair.repairing import agree_on, events, fill, restart, watch, wipe
 
 
 @pytest.mark.parametrize("only_peers_remember", [False, True])
@@ -33,8 +33,7 @@ def test_a_wiped_disk_is_rebuilt_from_its_co_owners(only_peers_remember):
         host.known_generation = host.known_actor_epoch = 0
     cluster.start("n2")
     cluster.run_for(2)
-    cluster.kill("n2")
-    cluster.start("n2")
+    restart(cluster, "n2")
     assert cluster.node("n2").parts.replica.unproven
     cluster.tap = None
     assert cluster.run_until(lambda: events(cluster, "rebuild_finished"), 60)
@@ -47,22 +46,15 @@ def test_an_empty_disk_is_sent_each_copy_once_however_long_it_takes():
     cluster = VirtualCluster(3, repair=RepairConfig(keys_per_s=100))
     fill(cluster, 4_000)
     keys = {b"key%06d" % number for number in range(4_000)}
-    sent = []
-
-    def note(_, receiver, message):
-        if receiver == "n2" and isinstance(message, MerkleKeysReply | RepairKeysReply):
-            sent.extend(key for key, *_ in message.copies)
-        return True
-
-    cluster.tap = note
+    replies = watch(cluster, MerkleKeysReply, RepairKeysReply)
     wipe(cluster, "n2")
     assert cluster.run_until(lambda: not cluster.node("n2").parts.replica.unproven, 60)
+    sent = [key for _, to, reply in replies if to == "n2" for key, *_ in reply.copies]
     assert sorted(sent) == sorted(keys)
 
 
 @pytest.mark.parametrize("via", ["n1", "n2", "n3"])
-def test_a_missing_key_of_a_rebuilding_node_is_never_read_as_not_found(via):
-    cluster = VirtualCluster(3)
+def test_a_missing_key_of_a_rebuilding_node_is_never_read_as_not_found(cluster, via):
     cluster.put("n1", "k", "v", w=3)
     cluster.tap = lambda _, __, message: not isinstance(message, MerkleQuery | MerkleReply)
     wipe(cluster, "n2")
@@ -82,21 +74,19 @@ def test_a_missing_key_of_a_rebuilding_node_is_never_read_as_not_found(via):
     cluster.kill("n3" if via != "n3" else "n1")
     cluster.run_for(5)
     reply = cluster.get(via, "nothing")
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+    assert failure_of(reply) == FailureKind.UNAVAILABLE
     assert "fewer than R=2 replicas can vouch for the key; n2 cannot" in reply.message
-    page = cluster.scan(via)
-    assert isinstance(page, Failed) and page.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.scan(via)) == FailureKind.UNAVAILABLE
 
 
 @pytest.mark.parametrize("disk_is_lost", [False, True])
-def test_a_read_that_nobody_can_vouch_for_names_the_way_out_and_it_works(disk_is_lost):
-    cluster = VirtualCluster(3)
+def test_a_read_that_nobody_can_vouch_for_names_the_way_out_and_it_works(cluster, disk_is_lost):
     cluster.kill("n3")
     for name in ("n1", "n2"):
         wipe(cluster, name)
     cluster.run_for(30)
     refused = cluster.get("n1", "nothing")
-    assert isinstance(refused, Failed) and refused.kind == FailureKind.UNAVAILABLE
+    assert failure_of(refused) == FailureKind.UNAVAILABLE
     assert "`kvctl start NODE`, or `kvctl wipe NODE`" in refused.hint
     if disk_is_lost:
         cluster.wipe("n3")
@@ -106,8 +96,7 @@ def test_a_read_that_nobody_can_vouch_for_names_the_way_out_and_it_works(disk_is
     assert isinstance(cluster.get("n1", "nothing"), GetDone)
 
 
-def test_a_node_that_starts_for_the_first_time_does_not_rebuild():
-    cluster = VirtualCluster(3)
+def test_a_node_that_starts_for_the_first_time_does_not_rebuild(cluster):
     cluster.run_for(20)
     assert not [kind for _, kind, _ in cluster.events if kind.startswith("rebuild")]
 
@@ -124,8 +113,7 @@ def test_a_blocking_read_does_not_go_back_after_a_disk_was_lost():
     cluster.heal()
     cluster.isolate(["n2"])
     cluster.run_for(30)
-    again = cluster.get("n1", "k", repair=RepairMode.BLOCKING)
-    assert isinstance(again, Failed) and again.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == FailureKind.UNAVAILABLE
     cluster.heal()
     assert cluster.run_until(lambda: not cluster.node("n1").parts.replica.unproven, 60)
     assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["new"]
@@ -149,4 +137,4 @@ def test_the_trees_equal_their_recomputation_after_a_busy_hour_of_everything():
     for name, host in cluster.hosts.items():
         cluster.node(name).parts.replica.merkle.check_invariants(host.storage)
     for number in range(40):
-        assert len(set(cluster.copies(f"k{number}").values())) == 1
+        assert agree_on(cluster, f"k{number}")

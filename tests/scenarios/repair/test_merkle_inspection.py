@@ -6,7 +6,7 @@ from kvctl.dashboard.view.questions.merkle_descent import Level, TreePosition, c
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import MERKLE_HASHES, MERKLE_KEYS
-from kvctl_node.protocol.client_messages import Failed
+from tests.scenarios.answers import failure_of
 from tests.scenarios.repair.repairing import BY_COMMAND_ONLY, admin, ask, store, version
 
 PAIR = ("n1", "n2")
@@ -70,7 +70,7 @@ def test_a_person_descends_along_what_differs_to_the_key(cluster):
 )
 def test_a_question_that_makes_no_sense_is_refused_with_a_sentence(cluster, command, arguments):
     reply = ask(cluster, "n1", command, **arguments)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.INVALID
+    assert failure_of(reply) == FailureKind.INVALID
     assert reply.message.endswith(".")
 
 

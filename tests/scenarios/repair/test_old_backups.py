@@ -6,22 +6,23 @@ import pytest
 
 from kvctl.lab.memory_storage_engine import DiskImage
 from kvctl.lab.virtual_cluster import VirtualCluster
-from kvctl_node.config import LimitsConfig, RepairConfig, TimingConfig
+from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Position
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
 from kvctl_node.protocol.repair_messages import ScreenAnswer
-from tests.scenarios.answers import values
+from tests.scenarios.answers import failure_of, values
 from tests.scenarios.members.test_moving import at_rest
-from tests.scenarios.repair.repairing import events, everywhere, place_of, wipe
+from tests.scenarios.repair.repairing import (
+    events,
+    everywhere,
+    place_of,
+    put_back_an_earlier_life,
+    restart,
+    wipe,
+)
+from tests.scenarios.repair.test_reaping import GRACE_S, cluster_of
 from tests.scenarios.requests.test_truncation import put_by_many_actors
-
-TIMING = TimingConfig(hint_ttl_ms=5_000, retry_window_ms=5_000)
-REPAIR = RepairConfig(reap_grace_ms=20_000, reap_interval_ms=5_000)
-
-
-def cluster_of(nodes: int, **options: object) -> VirtualCluster:
-    return VirtualCluster(nodes, timing=TIMING, repair=REPAIR, **options)
 
 
 def images_of(cluster: VirtualCluster, *names: str) -> dict[str, DiskImage]:
@@ -121,16 +122,8 @@ def with_a_disk_that_only_peers_know_as_old() -> VirtualCluster:
     """The whole file system of n2 went back, and its mark with it. n2 has just been told."""
     cluster = cluster_of(3)
     cluster.put("n1", "k", "old", w=3)
-    host = cluster.hosts["n2"]
-    backup = host.storage.image()
-    for _ in range(3):
-        cluster.kill("n2")
-        cluster.start("n2")
-        cluster.run_for(1)
-    cluster.kill("n2")
-    cluster.restore("n2", backup)
-    host.known_generation = host.known_actor_epoch = 0
-    host.disk_is_copy = False
+    put_back_an_earlier_life(cluster, "n2")
+    cluster.hosts["n2"].disk_is_copy = False
     cluster.start("n2")
     assert cluster.run_until(lambda: cluster.node("n2").parts.screening.active, 5)
     return cluster
@@ -139,8 +132,7 @@ def with_a_disk_that_only_peers_know_as_old() -> VirtualCluster:
 def test_a_node_that_is_killed_while_its_old_disk_is_screened_still_lacks_writes():
     """Peers tell it once: it has another life by then."""
     cluster = with_a_disk_that_only_peers_know_as_old()
-    cluster.kill("n2")
-    cluster.start("n2")
+    restart(cluster, "n2")
     assert cluster.node("n2").parts.replica.unproven
 
 
@@ -152,8 +144,7 @@ def test_a_disk_that_only_peers_know_as_old_votes_under_a_new_uuid(is_killed: bo
     former = chain.newest.by_name["n2"].uuid
     assert cluster.node("n2").parts.agreement.chain.in_doubt
     if is_killed:
-        cluster.kill("n2")
-        cluster.start("n2")
+        restart(cluster, "n2")
     assert cluster.run_until(lambda: former in chain.newest.removed, 60)
     settle(cluster)
     assert cluster.node("n2").parts.agreement.is_member
@@ -190,7 +181,7 @@ def test_the_only_copy_of_a_write_survives_a_standstill_longer_than_the_grace():
     images = images_of(cluster, "n2")
     cluster.kill("n2")
     cluster.heal()
-    cluster.run_for(3 * REPAIR.reap_grace_ms / 1000)
+    cluster.run_for(3 * GRACE_S)
     put_back(cluster, images)  # its directory was copied to another disk
     settle(cluster)
     assert values(cluster.get("n1", "k", r=3)) == ["only here"]
@@ -235,8 +226,7 @@ def test_an_old_disk_serves_nothing_before_somebody_could_tell():
     put_back(cluster, images)
     cluster.run_for(10)
     for answer in (cluster.get("n2", "k", r=1), cluster.put("n2", "k", "new", w=1)):
-        assert isinstance(answer, Failed)
-        assert answer.kind == FailureKind.UNAVAILABLE
+        assert failure_of(answer) == FailureKind.UNAVAILABLE
         assert "old disk" in answer.message
     cluster.heal()
     settle(cluster)

@@ -8,31 +8,28 @@ from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.config import RepairConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone
-from tests.scenarios.answers import values
-from tests.scenarios.repair.repairing import damage, place_of
+from tests.scenarios.answers import failure_of, values
+from tests.scenarios.repair.repairing import agree_on, cut_off, damage, hints, place_of
 
 
 def told(cluster, name, kind):
     return [fields for who, what, fields in cluster.events if (who, what) == (name, kind)]
 
 
-def written(cluster, count=60):
+def written(cluster, count=60, w=3):
     keys = [f"k{number}" for number in range(count)]
     for key in keys:
-        assert isinstance(cluster.put("n1", key, "v", w=3), PutDone)
+        assert isinstance(cluster.put("n1", key, "v", w=w), PutDone)
     return keys
 
 
 def is_healed(cluster, name):
-    node = cluster.node(name)
-    return (
-        not node.parts.replica.storage.stats().corrupt_sstables and not node.parts.replica.unproven
-    )
+    replica = cluster.node(name).parts.replica
+    return not replica.storage.stats().corrupt_sstables and not replica.unproven
 
 
 @pytest.mark.parametrize("killed_after_s", [None, 0.05, 0.5, 1.0])
-def test_damage_is_healed_without_being_read_and_without_a_wipe(killed_after_s):
-    cluster = VirtualCluster(3)
+def test_damage_is_healed_without_being_read_and_without_a_wipe(cluster, killed_after_s):
     keys = written(cluster)
     damage(cluster, "n2", *keys[:20])
     assert cluster.run_until(lambda: told(cluster, "n2", "table_given_up"), 10)
@@ -48,20 +45,18 @@ def test_damage_is_healed_without_being_read_and_without_a_wipe(killed_after_s):
     damaged = {place_of(cluster, key)[0] for key in keys[:20]}
     assert told(cluster, "n2", "table_given_up")[0]["partitions"] == len(damaged)
     for key in keys:
-        assert len(set(cluster.copies(key).values())) == 1
+        assert agree_on(cluster, key)
         assert values(cluster.get("n2", key, r=3)) == ["v"]
 
 
-def test_what_was_given_up_is_never_read_as_not_found_and_the_rest_goes_on():
-    cluster = VirtualCluster(3)
+def test_what_was_given_up_is_never_read_as_not_found_and_the_rest_goes_on(cluster):
     keys = written(cluster)
     cluster.tap = lambda _from, _to, message: "Merkle" not in type(message).__name__
     damage(cluster, "n2", *keys[:1])
     assert cluster.run_until(lambda: told(cluster, "n2", "table_given_up"), 10)
     cluster.run_for(1)
     assert cluster.hosts["n2"].storage.committed(*place_of(cluster, keys[0])) is None
-    reply = cluster.get("n2", keys[0], r=3)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.get("n2", keys[0], r=3)) == FailureKind.UNAVAILABLE
     others = [key for key in keys if place_of(cluster, key)[0] != place_of(cluster, keys[0])[0]]
     assert values(cluster.get("n2", others[0], r=3)) == ["v"]
     cluster.tap = None
@@ -69,8 +64,7 @@ def test_what_was_given_up_is_never_read_as_not_found_and_the_rest_goes_on():
     assert values(cluster.get("n2", keys[0], r=3)) == ["v"]
 
 
-def test_with_too_few_co_owners_the_quarantine_is_kept_says_so_and_hides_no_other_key():
-    cluster = VirtualCluster(3)
+def test_with_too_few_co_owners_the_quarantine_is_kept_says_so_and_hides_no_other_key(cluster):
     keys = written(cluster, 300)
     partition, _ = place_of(cluster, keys[0])
     neighbours = [key for key in keys[1:] if place_of(cluster, key)[0] == partition]
@@ -92,11 +86,8 @@ def test_with_too_few_co_owners_the_quarantine_is_kept_says_so_and_hides_no_othe
 def test_damage_on_two_nodes_loses_nothing_that_either_could_still_read():
     """W=2 of N=3: each key is on two disks at least, and no key is damaged on both."""
     cluster = VirtualCluster(3, repair=RepairConfig(compare_interval_ms=0))
-    keys = [f"k{number}" for number in range(60)]
-    cluster.isolate(["n3"])
-    cluster.run_for(6)
-    for key in keys:
-        assert isinstance(cluster.put("n1", key, "v"), PutDone)
+    cut_off(cluster, "n3")
+    keys = written(cluster, w=2)
     cluster.heal()
     cluster.tap = lambda _from, to, message: to != "n3" or "Handoff" not in type(message).__name__
     cluster.run_for(6)
@@ -104,9 +95,7 @@ def test_damage_on_two_nodes_loses_nothing_that_either_could_still_read():
     damage(cluster, "n2", *keys[20:40])
     assert cluster.run_until(lambda: is_healed(cluster, "n1") and is_healed(cluster, "n2"), 60)
     cluster.tap = None
-    assert cluster.run_until(
-        lambda: not any(host.node.parts.handoff.count for host in cluster.hosts.values()), 60
-    )
+    assert cluster.run_until(lambda: hints(cluster) == 0, 60)
     for key in keys:
         assert values(cluster.get("n3", key, r=3)) == ["v"]
 
@@ -125,9 +114,7 @@ def test_readings_that_damage_interrupts_again_and_again_do_not_keep_a_table_in_
 
 def test_a_node_whose_keys_have_no_other_owners_gives_nothing_up():
     cluster = VirtualCluster(3, n=1, r=1, w=1)
-    keys = [f"k{number}" for number in range(30)]
-    for key in keys:
-        cluster.put("n1", key, "v")
+    keys = written(cluster, 30, w=1)
     mine = [key for key in keys if list(cluster.copies(key)) == ["n2"]]
     damage(cluster, "n2", *mine[:2])
     cluster.run_for(20)

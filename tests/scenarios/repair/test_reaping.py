@@ -20,6 +20,7 @@ from tests.scenarios.answers import values
 from tests.scenarios.repair.repairing import (
     events,
     everywhere,
+    outsider_of,
     place_of,
     say,
     store,
@@ -102,14 +103,7 @@ def test_a_second_copy_of_a_hint_or_a_repair_that_comes_after_the_reap_is_refuse
     cluster.kill(primaries[2])
     cluster.run_for(6)
     cluster.put(primaries[0], "k", "old")
-    repeated = []
-
-    def remember(sender, receiver, message):
-        if isinstance(message, HandoffPut):
-            repeated.append((sender, receiver, message))
-        return True
-
-    cluster.tap = remember
+    repeated = watch(cluster, HandoffPut)
     cluster.start(primaries[2])
     assert cluster.run_until(lambda: bool(repeated), 60)
     cluster.run_for(2)
@@ -151,7 +145,7 @@ def test_nothing_is_forgotten_while_a_node_that_owns_nothing_of_it_has_an_old_co
     """...or while it is away, and may have one."""
     cluster = cluster_of(5)
     delete(cluster, "k")
-    outsider = next(name for name in cluster.hosts if name not in cluster.copies("k"))
+    outsider = outsider_of(cluster, "k")
     store(cluster, outsider, "k", version(b"old"))
     cluster.run_for(3 * GRACE_S)
     assert None not in cluster.copies("k").values()

@@ -7,9 +7,9 @@ import pytest
 
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
+from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import PingAck
-from tests.scenarios.answers import values
+from tests.scenarios.answers import failure_of, values
 
 DAY_MS = 24 * 60 * 60 * 1000
 NODES = ("n1", "n2", "n3")
@@ -33,8 +33,7 @@ def corrections(cluster):
 
 
 @pytest.mark.parametrize("ahead_ms", [-DAY_MS, DAY_MS, -3_000, 3_000])
-def test_a_node_whose_clock_is_off_follows_the_majority_and_fails_nothing(ahead_ms):
-    cluster = VirtualCluster(3)
+def test_a_node_whose_clock_is_off_follows_the_majority_and_fails_nothing(cluster, ahead_ms):
     cluster.kill("n3")
     step(cluster, "n3", ahead_ms)
     cluster.start("n3")
@@ -78,8 +77,7 @@ def test_a_step_of_clocks_neither_holds_up_nor_fails_what_is_under_way(ahead_ms,
     assert cluster.run_until(lambda: not cluster.node("n3").parts.requests.in_flight.unanswered, 10)
 
 
-def test_clocks_that_stepped_together_are_followed_by_all():
-    cluster = VirtualCluster(3)
+def test_clocks_that_stepped_together_are_followed_by_all(cluster):
     cluster.run_for(2)
     for name in NODES:
         step(cluster, name, DAY_MS)
@@ -90,8 +88,7 @@ def test_clocks_that_stepped_together_are_followed_by_all():
 
 @pytest.mark.parametrize("ahead_ms", [-DAY_MS, DAY_MS])
 @pytest.mark.parametrize("last", NODES)
-def test_who_follows_a_common_step_later_than_others_is_not_taken_for_late(ahead_ms, last):
-    cluster = VirtualCluster(3)
+def test_who_follows_a_common_step_later_than_others_is_not_taken_for_late(cluster, ahead_ms, last):
     cluster.run_for(2)
     cluster.tap = lambda _, receiver, message: receiver != last or not isinstance(message, PingAck)
     for name in NODES:
@@ -115,8 +112,7 @@ def test_a_client_whose_clock_is_wrong_is_told_the_time_and_nothing_is_stored(ah
     )
     cluster.send("n1", request)
     reply = cluster.answer(request.id)
-    assert isinstance(reply, Failed)
-    assert reply.kind == FailureKind.UNAVAILABLE
+    assert failure_of(reply) == FailureKind.UNAVAILABLE
     assert word in reply.message
     assert reply.wall_ms == pytest.approx(cluster.now.wall_ms, abs=1000)
     assert set(cluster.copies("k").values()) == {None}

@@ -12,25 +12,16 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone, PutKind, RepairMode
 from kvctl_node.protocol.peer_messages import Forward, PeerFrame, ReplicaRefused
 from kvctl_node.protocol.repair_messages import MerkleQuery
+from tests.scenarios.answers import failure_of, values
 from tests.scenarios.frames import write_behind_back
+from tests.scenarios.repair.repairing import cut_off, damage, outsider_of, restart, watch
 
 
-def siblings(content):
-    return sorted(one.value.decode() for one in decode_object(content).siblings if one.value)
-
-
-def outsider(cluster, key):
-    return next(name for name in cluster.hosts if name not in cluster.copies(key))
-
-
-def test_a_get_that_misses_its_quorum_still_mends_whoever_could_not_answer():
-    cluster = VirtualCluster(3)
+def test_a_get_that_misses_its_quorum_still_mends_whoever_could_not_answer(cluster):
     cluster.put("n1", "k", "v", w=3)
     cluster.tap = lambda _from, _to, message: not isinstance(message, MerkleQuery)
-    partition = cluster.ring.partition_of(b"k")
-    cluster.hosts["n3"].storage.corrupt(partition, b"k")
-    failed = cluster.get("n1", "k", r=3)
-    assert isinstance(failed, Failed) and failed.kind == FailureKind.UNAVAILABLE
+    damage(cluster, "n3", "k")
+    assert failure_of(cluster.get("n1", "k", r=3)) == FailureKind.UNAVAILABLE
     cluster.run_for(1)
     copies = cluster.copies("k")
     assert copies["n3"] == copies["n1"] is not None
@@ -44,23 +35,21 @@ def test_a_blocking_get_with_r_one_answers_for_all_replicas_or_not_at_all():
     cluster.kill("n3")
     cluster.run_for(0.1)
     assert isinstance(cluster.get("n1", "k"), GetDone)
-    failed = cluster.get("n1", "k", repair=RepairMode.BLOCKING)
-    assert isinstance(failed, Failed) and failed.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == FailureKind.UNAVAILABLE
 
 
-def test_a_blocking_get_answers_with_what_it_repaired_and_not_with_what_came_meanwhile():
+def test_a_blocking_get_answers_with_what_it_repaired_and_not_with_what_came_meanwhile(cluster):
     """Only n3 has that, so the next read of n1 and n2 would go back."""
-    cluster = VirtualCluster(3)
     write_behind_back(cluster, "n1", "k", b"repaired")
     write_behind_back(cluster, "n3", "k", b"late")
     cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=0.1)
     cluster.network.quality["n3", "n1"] = LinkQuality(delay_s=0.15)
-    assert siblings(cluster.get("n1", "k", repair=RepairMode.BLOCKING).content) == ["repaired"]
+    assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["repaired"]
 
 
 def test_a_network_that_repeats_messages_does_not_apply_a_forwarded_put_twice():
     cluster = VirtualCluster(5)
-    via = outsider(cluster, "k")
+    via = outsider_of(cluster, "k")
     cluster.network.usual = LinkQuality(duplicates=1.0, straggle_s=0.5)
     assert isinstance(cluster.put(via, "k", "v", kind=PutKind.BLIND), PutDone)
     cluster.run_for(2)
@@ -69,30 +58,23 @@ def test_a_network_that_repeats_messages_does_not_apply_a_forwarded_put_twice():
 
 def test_a_put_forwarded_to_an_earlier_life_of_a_node_is_refused_by_the_next():
     cluster = VirtualCluster(5)
-    sender = outsider(cluster, "k")
+    sender = outsider_of(cluster, "k")
     target = next(iter(cluster.copies("k")))
-    cluster.kill(target)
-    cluster.start(target)
+    restart(cluster, target)
     cluster.run_for(1)
-    seen = []
-    cluster.tap = lambda _from, _to, message: seen.append(message) or True
+    refusals = watch(cluster, ReplicaRefused)
     forward = Forward(77, cluster.put_request("k", "v"), target_generation=1)
     epoch = cluster.node(target).ring_epoch
     cluster.arrive(target, PeerFrame(sender, epoch, [forward]))
     cluster.run_for(1)
-    assert 77 in {one.id for one in seen if isinstance(one, ReplicaRefused)}
+    assert 77 in {one.id for _, _, one in refusals}
     assert set(cluster.copies("k").values()) == {None}
 
 
-def test_the_answer_to_a_retry_does_not_claim_to_have_seen_what_came_after_the_put():
-    cluster = VirtualCluster(3)
-    first = cluster.put_request("k", "first", client=9, sequence=1)
-    cluster.send("n1", first)
-    assert isinstance(cluster.answer(first.id), PutDone)
+def test_the_answer_to_a_retry_does_not_claim_to_have_seen_what_came_after_the_put(cluster):
+    assert isinstance(cluster.put("n1", "k", "first", client=9, sequence=1), PutDone)
     later = cluster.put("n2", "k", "later", client=8)
-    again = cluster.put_request("k", "first", client=9, sequence=1, attempt=1)
-    cluster.send("n3", again)
-    answer = cluster.answer(again.id)
+    answer = cluster.put("n3", "k", "first", client=9, sequence=1, attempt=1)
     assert isinstance(answer, PutDone) and isinstance(later, PutDone)
     newest = decode_object(cluster.copies("k")["n2"]).siblings[0]
     assert newest.value == b"later"
@@ -100,12 +82,10 @@ def test_the_answer_to_a_retry_does_not_claim_to_have_seen_what_came_after_the_p
     assert not decode_context(answer.context).covers(*newest.dot)
 
 
-def test_a_copy_on_a_restored_disk_mints_under_a_new_actor():
-    cluster = VirtualCluster(3)
+def test_a_copy_on_a_restored_disk_mints_under_a_new_actor(cluster):
     cluster.put("n1", "k", "old", w=3)
     image = cluster.hosts["n1"].storage.image()
-    cluster.kill("n1")
-    cluster.start("n1")
+    restart(cluster, "n1")
     cluster.run_for(2)
     cluster.put("n1", "k", "lost with the disk", w=3)
     cluster.kill("n1")
@@ -114,18 +94,15 @@ def test_a_copy_on_a_restored_disk_mints_under_a_new_actor():
     cluster.run_for(2)
     cluster.put("n1", "k", "new", w=3, kind=PutKind.BLIND)
     done = cluster.get("n2", "k", r=2)
-    assert isinstance(done, GetDone)
-    assert siblings(done.content) == ["lost with the disk", "new"]
+    assert sorted(values(done)) == ["lost with the disk", "new"]
     dots = [one.dot for one in decode_object(done.content).siblings]
     assert len({dot.actor for dot in dots}) == 2
 
 
-def test_a_backup_of_the_present_generation_repeats_no_dot_and_counts_in_no_read():
-    cluster = VirtualCluster(3)
+def test_a_backup_of_the_present_generation_repeats_no_dot_and_counts_in_no_read(cluster):
     cluster.put("n1", "k", "old", w=3)
     image = cluster.hosts["n1"].storage.image()
-    cluster.isolate(["n3"])
-    cluster.run_for(6)
+    cut_off(cluster, "n3")
     cluster.put("n1", "k", "lost with the disk")  # n2 has it as well
     cluster.kill("n1")
     cluster.restore("n1", image)
@@ -137,8 +114,7 @@ def test_a_backup_of_the_present_generation_repeats_no_dot_and_counts_in_no_read
     cluster.put("n1", "k", "new", w=1, kind=PutKind.BLIND)
     cluster.heal()
     assert cluster.run_until(lambda: not cluster.node("n1").parts.replica.unproven, 60)
-    done = cluster.get("n3", "k", r=3)
-    assert isinstance(done, GetDone) and siblings(done.content) == ["lost with the disk", "new"]
+    assert sorted(values(cluster.get("n3", "k", r=3))) == ["lost with the disk", "new"]
 
 
 @pytest.mark.slow

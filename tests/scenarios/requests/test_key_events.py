@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from kvctl.cli.commands.observe.logs import is_about
 from kvctl.dashboard.view.questions.key_story import sentence_of, told, writes_in
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
+from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.events import NodeEvent
+from tests.scenarios.answers import failure_of
 from tests.scenarios.requests.test_sloppy_quorum import key_owned_by
 
 
-def about(cluster: VirtualCluster, key: str) -> list[tuple[str, str, dict[str, Any]]]:
-    """The events that name the key, as (node, kind, fields)."""
-    return [
-        (node, kind, fields)
-        for node, kind, fields in cluster.events
-        if is_about(NodeEvent(0, node, 1, 1, kind, fields), key)
-    ]
+def about(cluster: VirtualCluster, key: str) -> list[NodeEvent]:
+    """The events that name the key."""
+    events = [NodeEvent(0, node, 1, 1, kind, fields) for node, kind, fields in cluster.events]
+    return [event for event in events if is_about(event, key)]
 
 
 def test_a_key_is_told_of_when_it_is_written_stored_hinted_and_brought_home() -> None:
@@ -31,7 +27,7 @@ def test_a_key_is_told_of_when_it_is_written_stored_hinted_and_brought_home() ->
     assert isinstance(cluster.put("n1", key, "v", w=3), PutDone)
     cluster.start("n3")
     assert cluster.run_until(lambda: any(one[1] == "hint_delivered" for one in cluster.events), 30)
-    kinds = {(node, kind) for node, kind, _ in about(cluster, key)}
+    kinds = {(event.node, event.kind) for event in about(cluster, key)}
     [stand_in] = {node for node, kind in kinds if kind == "hint_stored"}
     assert stand_in in ("n4", "n5")
     assert {("n1", "key_written"), ("n2", "copy_stored"), ("n3", "copy_stored")} < kinds
@@ -43,12 +39,11 @@ def test_two_blind_writes_are_told_so_that_it_is_clear_why_there_are_two() -> No
     cluster.put("n1", "k", "one", kind=PutKind.BLIND)
     cluster.put("n2", "k", "two", kind=PutKind.BLIND)
     cluster.put("n3", "k", "both")
-    events = [NodeEvent(0, node, 1, 1, kind, fields) for node, kind, fields in about(cluster, "k")]
-    first, second, last = told(writes_in(events))
+    first, second, last = told(writes_in(about(cluster, "k")))
     assert not first.beside and second.beside == (first.write,)
     assert set(last.replaced) == {first.write.dot, second.write.dot}
     assert "both are kept as siblings" in sentence_of(second)
-    assert "siblings_settled" in {event.kind for event in events}
+    assert "siblings_settled" in {event.kind for event in about(cluster, "k")}
 
 
 def test_siblings_of_a_cut_are_told_by_who_could_not_reach_whom() -> None:
@@ -58,8 +53,7 @@ def test_siblings_of_a_cut_are_told_by_who_could_not_reach_whom() -> None:
     cluster.run_for(10)  # until both sides have noticed
     cluster.put("n1", key, "here")
     cluster.put("n3", key, "there")
-    events = [NodeEvent(0, node, 1, 1, kind, fields) for node, kind, fields in about(cluster, key)]
-    _, second = told(writes_in(events))
+    _, second = told(writes_in(about(cluster, key)))
     assert "siblings, since n3 could not reach n1 and n2 at that time." in sentence_of(second)
 
 
@@ -70,8 +64,7 @@ def test_a_stand_in_tells_that_it_could_not_ask_the_owners_that_knew() -> None:
     cluster.run_for(10)
     cluster.put("n2", key, "one")
     cluster.put("n4", key, "two")
-    events = [NodeEvent(0, node, 1, 1, kind, fields) for node, kind, fields in about(cluster, key)]
-    _, second = told(writes_in(events))
+    _, second = told(writes_in(about(cluster, key)))
     reason = "since n4 stood in for n3, and could not ask enough owners at that time"
     assert reason in sentence_of(second)
 
@@ -97,7 +90,7 @@ def test_a_refusal_names_the_owners_that_are_away() -> None:
     cluster.kill("n3")
     cluster.run_for(0.1)
     refused = cluster.put("n1", "k", "v")
-    assert isinstance(refused, Failed) and refused.kind == FailureKind.UNAVAILABLE
+    assert failure_of(refused) == FailureKind.UNAVAILABLE
     assert "n2" in refused.message and "n3" in refused.message
     assert "kvctl faults" in refused.hint
 
@@ -106,10 +99,8 @@ def test_a_write_whose_fate_its_client_does_not_know_is_part_of_the_story() -> N
     cluster = VirtualCluster(3, mode="strict")
     cluster.put("n1", "k", "one")
     cluster.tap = lambda sender, receiver, message: receiver != "n1"
-    doubtful = cluster.put("n1", "k", "two", w=2)
-    assert isinstance(doubtful, Failed) and doubtful.kind == FailureKind.INDETERMINATE
-    events = [NodeEvent(0, node, 1, 1, kind, fields) for node, kind, fields in about(cluster, "k")]
-    first, second = told(writes_in(events))
+    assert failure_of(cluster.put("n1", "k", "two", w=2)) == FailureKind.INDETERMINATE
+    first, second = told(writes_in(about(cluster, "k")))
     assert second.replaced == (first.write.dot,)
     assert "does not know whether it counts" in sentence_of(second)
     assert "does not know" not in sentence_of(first)

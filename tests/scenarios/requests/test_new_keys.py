@@ -12,15 +12,8 @@ from hypothesis import strategies as st
 from kvctl.lab import virtual_hosts
 from kvctl.lab.memory_storage_engine import MemoryStorageEngine
 from kvctl.lab.virtual_cluster import VirtualCluster
-from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
-from kvctl_node.causality.siblings import (
-    EMPTY_OBJECT,
-    Sibling,
-    StoredObject,
-    decode_object,
-    encode_object,
-    put_version,
-)
+from kvctl_node.causality.causal_context import CausalContext
+from kvctl_node.causality.siblings import Sibling, StoredObject, decode_object, encode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.ownership.ring.key_hash import PlacedKeys
@@ -43,6 +36,7 @@ from kvctl_node.requests import request_batch
 from kvctl_node.requests.puts import put_storing
 from tests.scenarios.answers import token_of, values
 from tests.scenarios.frames import KEYS, Tap, ask, puts, write_behind_back
+from tests.scenarios.repair.repairing import agree_on, place_of, restart, version
 
 NAMES = ["n1", "n2", "n3"]
 
@@ -82,18 +76,14 @@ def test_new_keys_are_stored_together(
     assert all(isinstance(one, PutDone) and one.siblings == 1 for one in done)
     cluster.run_for(0.1)
     assert stored_together == [len(KEYS)] * 3
-    assert all(len(set(cluster.copies(key).values())) == 1 for key in KEYS)
+    assert agree_on(cluster, *KEYS)
 
 
 def remember_what_n1_does(cluster: VirtualCluster, name: str, key: str) -> None:
     """A node's copy has its own versions, and the requests of n1's."""
-    encoded, storage = key.encode(), cluster.hosts[name].storage
-    partition = cluster.ring.partition_of(encoded)
-    known = cluster.hosts["n1"].storage.get(partition, encoded)
-    copy = storage.get(partition, encoded)
-    assert known is not None
-    assert copy is not None
-    storage.put(partition, encoded, msgspec.structs.replace(copy, recent=known.recent))
+    place, storage = place_of(cluster, key), cluster.hosts[name].storage
+    known = cluster.hosts["n1"].storage.get(*place)
+    storage.put(*place, msgspec.structs.replace(storage.get(*place), recent=known.recent))
     storage.commit()
 
 
@@ -112,9 +102,7 @@ def test_overwritten_keys_are_replaced_together(
     assert all(isinstance(one, PutDone) and one.siblings == 1 for one in done)
     cluster.run_for(0.1)
     assert sorted(stored_together) == [len(KEYS) - 1, len(KEYS) - 1, len(KEYS)]
-    assert cluster.run_until(
-        lambda: all(len(set(cluster.copies(key).values())) == 1 for key in KEYS)
-    )
+    assert cluster.run_until(lambda: agree_on(cluster, *KEYS))
 
 
 def test_only_those_that_are_new_are(cluster: VirtualCluster, stored_together: list[int]) -> None:
@@ -149,9 +137,7 @@ def test_what_has_the_same_answer_shares_a_reply(
         assert isinstance(one, PutDone)
         key = request.key.decode()
         context = token_of(cluster, key, one)
-        again = cluster.put_request(key, "x", kind=PutKind.CONTEXT, context=context)
-        cluster.send("n1", again)
-        last = cluster.answer(again.id)
+        last = cluster.put("n1", key, "x", kind=PutKind.CONTEXT, context=context)
         assert isinstance(last, PutDone) and last.siblings == one.siblings
 
 
@@ -159,32 +145,25 @@ def test_a_key_that_is_named_twice_gets_both_versions(cluster: VirtualCluster) -
     done = ask(cluster, *puts(cluster, "a", "b", "a", kind=PutKind.BLIND))
     assert [one.siblings for one in done if isinstance(one, PutDone)] == [1, 1, 2]
     cluster.run_for(0.1)
-    assert len(set(cluster.copies("a").values())) == 1
+    assert agree_on(cluster, "a")
 
 
-def test_too_many_for_one_batch_become_several(
-    cluster: VirtualCluster, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("bound", "most", "count", "value", "batches"),
+    [("BATCH_MAX", 5, 12, "v", 3), ("BATCH_BYTES_MAX", 10_000, 5, "x" * 3000, 2)],
+    ids=["too many", "too large"],
+)
+def test_too_much_for_one_batch_becomes_several(
+    monkeypatch: pytest.MonkeyPatch, bound: str, most: int, count: int, value: str, batches: int
 ) -> None:
-    monkeypatch.setattr(request_batch, "BATCH_MAX", 5)
-    tap = Tap(cluster)
-    keys = [f"many{number}" for number in range(12)]
-    done = ask(cluster, *puts(cluster, *keys, kind=PutKind.BLIND))
+    monkeypatch.setattr(request_batch, bound, most)
+    cluster = VirtualCluster(3)
+    tap, keys = Tap(cluster), [f"k{number}" for number in range(count)]
+    done = ask(cluster, *puts(cluster, *keys, value=value, kind=PutKind.BLIND))
     assert all(isinstance(one, PutDone) for one in done)
-    assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (3 * 2, 0)
+    assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (batches * 2, 0)
     cluster.run_for(0.1)
     assert all(None not in cluster.copies(key).values() for key in keys)
-
-
-def test_too_large_for_one_batch_become_several(
-    cluster: VirtualCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(request_batch, "BATCH_BYTES_MAX", 10_000)
-    tap = Tap(cluster)
-    done = ask(cluster, *puts(cluster, *KEYS[:5], value="x" * 3000, kind=PutKind.BLIND))
-    assert all(isinstance(one, PutDone) for one in done)
-    assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (2 * 2, 0)
-    cluster.run_for(0.1)
-    assert all(None not in cluster.copies(key).values() for key in KEYS[:5])
 
 
 def test_a_batch_with_new_keys_has_no_more_room_than_another(
@@ -235,8 +214,7 @@ def test_siblings_that_come_to_a_replica_with_a_new_key_are_noticed(
     cluster.run_for(0.1)
     for name in NAMES:
         assert cluster.node(name).parts.replica.conflicted == {KEYS[0].encode()}
-    cluster.kill("n2")
-    cluster.start("n2")
+    restart(cluster, "n2")
     for name in NAMES:
         groups = cluster.node(name).parts.replica.conflicts
         assert groups.by_owners(cluster.ring) == {"n1 n2 n3": 1}, "after a restart, too"
@@ -265,9 +243,7 @@ def test_one_that_cannot_be_stored_is_refused_and_the_others_are_not() -> None:
 
 def test_a_bad_memory_of_requests_is_dropped_with_its_message(cluster: VirtualCluster) -> None:
     node = cluster.node("n1")
-    content = encode_object(
-        put_version(EMPTY_OBJECT, b"v", actor="n2#1", seen=EMPTY_CONTEXT, stamp_ms=1)[0]
-    )
+    content = version(b"v", "n2#1")
     good, bad = (b"good", content, b"", b"", 0), (b"bad", content, b"\xc1", b"", 0)
     for held in (False, True):
         message = ReplicaPuts(7, [good, bad], cluster.now.wall_ms + 1000)
@@ -307,12 +283,8 @@ def test_a_disk_that_fills_up_within_a_frame_takes_only_the_first(
     cluster.run_for(0.1)
     expected = [2 if before else 1] * 3 + [1 if before else 0] * 5
     for name in NAMES:
-        parts = cluster.node(name).parts
-        found = [
-            parts.replica.storage.get(parts.ring.map.partition_of(key.encode()), key.encode())
-            for key in KEYS
-        ]
-        siblings = [0 if one is None else len(decode_object(one.content).siblings) for one in found]
+        found = [cluster.copies(key)[name] for key in KEYS]
+        siblings = [0 if one is None else len(decode_object(one).siblings) for one in found]
         assert siblings == expected
 
 

@@ -9,29 +9,11 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
 from kvctl_node.causality.recent_requests import RecentRequests, decode_recent, encode_recent
 from kvctl_node.causality.siblings import Sibling, StoredObject, decode_object
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
-from kvctl_node.protocol.peer_messages import (
-    ReplicaGet,
-    ReplicaPut,
-    ReplicaPutAck,
-    ReplicaPutReport,
-)
+from kvctl_node.protocol.client_messages import PutDone, PutKind
+from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaPut, ReplicaPutReport
 from kvctl_node.requests.puts.older_versions import still_alive
-from tests.scenarios.repair.repairing import losing
-
-
-def watch(cluster: VirtualCluster) -> list[tuple[str, str, object]]:
-    """Every message about a copy from now on: (sender, receiver, message)."""
-    seen: list[tuple[str, str, object]] = []
-    kinds = (ReplicaGet, ReplicaPut, ReplicaPutAck, ReplicaPutReport)
-
-    def tap(sender: str, receiver: str, message: object) -> bool:
-        if isinstance(message, kinds):
-            seen.append((sender, receiver, message))
-        return True
-
-    cluster.tap = tap
-    return seen
+from tests.scenarios.answers import failure_of
+from tests.scenarios.repair.repairing import agree_on, losing, watch
 
 
 def values(cluster: VirtualCluster, key: str) -> set[bytes | None]:
@@ -40,22 +22,19 @@ def values(cluster: VirtualCluster, key: str) -> set[bytes | None]:
     return {one.value for content in contents for one in decode_object(content).siblings}
 
 
-def test_replicas_that_agree_are_sent_one_message_each():
-    cluster = VirtualCluster(3)
+def test_replicas_that_agree_are_sent_one_message_each(cluster):
     cluster.put("n1", "k", "old", w=3)
-    seen = watch(cluster)
+    seen = watch(cluster, ReplicaGet, ReplicaPut, ReplicaPutReport)
     assert isinstance(cluster.put("n2", "k", "new"), PutDone)
     cluster.run_for(1)
-    assert sorted((a, b, type(m)) for a, b, m in seen if isinstance(m, ReplicaPut)) == [
+    assert sorted((a, b, type(m)) for a, b, m in seen) == [
         ("n2", "n1", ReplicaPut),
         ("n2", "n3", ReplicaPut),
     ]
-    assert not [m for _, _, m in seen if isinstance(m, ReplicaGet | ReplicaPutReport)]
     assert values(cluster, "k") == {b"new"}
 
 
-def test_a_replica_that_alone_remembers_a_request_goes_on_remembering_it():
-    cluster = VirtualCluster(3)
+def test_a_replica_that_alone_remembers_a_request_goes_on_remembering_it(cluster):
     cluster.put("n1", "k", "old", w=3)
     node, key = cluster.node("n2"), b"k"
     partition = node.parts.ring.map.partition_of(key)
@@ -75,20 +54,19 @@ def test_a_replica_that_alone_remembers_a_request_goes_on_remembering_it():
     assert set(remembered["n1"].applied) < set(remembered["n2"].applied)
 
 
-def test_a_coordinator_that_slept_through_a_write_supersedes_it_all_the_same():
-    cluster = VirtualCluster(3)
+def test_a_coordinator_that_slept_through_a_write_supersedes_it_all_the_same(cluster):
     cluster.put("n1", "k", "first", w=3)
     cluster.cut.update({("n1", "n3"), ("n2", "n3")})
     assert isinstance(cluster.put("n1", "k", "second"), PutDone)
     cluster.heal()
-    seen = watch(cluster)
+    reports = watch(cluster, ReplicaPutReport)
     done = cluster.put("n3", "k", "third")
     assert isinstance(done, PutDone) and done.siblings == 1
-    reported = {sender for sender, _, message in seen if isinstance(message, ReplicaPutReport)}
+    reported = {sender for sender, _, _ in reports}
     assert reported <= {"n1", "n2"} and reported
     cluster.run_for(5)
     assert values(cluster, "k") == {b"third"}
-    assert len(set(cluster.copies("k").values())) == 1
+    assert agree_on(cluster, "k")
 
 
 def test_two_coordinators_that_overwrite_each_other_keep_both_values():
@@ -104,7 +82,7 @@ def test_two_coordinators_that_overwrite_each_other_keep_both_values():
     cluster.start("n3")
     cluster.run_for(10)
     assert values(cluster, "k") == {b"one", b"two"}
-    assert len(set(cluster.copies("k").values())) == 1
+    assert agree_on(cluster, "k")
 
 
 def test_a_delete_between_the_rounds_of_an_overwrite_is_not_undone():
@@ -155,7 +133,7 @@ def test_it_is_not_acknowledged_if_its_successor_leaves_the_older_value():
     )
     cluster.send("n3", cluster.put_request("k", "successor", client=2))
     reply = cluster.answer(overwrite.id)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
+    assert failure_of(reply) == FailureKind.INDETERMINATE
     assert "could not be replaced" in reply.message
     assert values(cluster, "k") == {b"older", b"successor"}
 
@@ -164,12 +142,11 @@ def test_a_retry_that_finds_its_first_round_beside_an_older_version_is_not_ackno
     cluster, _ = between_its_rounds()
     cluster.kill("n3")
     reply = cluster.put("n1", "k", "first", client=9, sequence=1, attempt=1)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
+    assert failure_of(reply) == FailureKind.INDETERMINATE
     assert values(cluster, "k") == {b"older", b"first"}
 
 
-def test_a_retry_is_acknowledged_beside_a_younger_version():
-    cluster = VirtualCluster(3)
+def test_a_retry_is_acknowledged_beside_a_younger_version(cluster):
     cluster.put("n3", "k", "first", client=9, sequence=1)
     cluster.put("n2", "k", "younger", kind=PutKind.BLIND, client=2)
     assert cluster.put("n1", "k", "first", client=9, sequence=1, attempt=1).siblings == 2
@@ -187,7 +164,7 @@ def test_a_retry_is_acknowledged_if_the_put_has_superseded_what_a_read_quorum_he
     cluster.tap = None
     cluster.put("n1", "k", "new", client=9, sequence=1, attempt=attempt)
     cluster.heal()
-    assert cluster.run_until(lambda: len(set(cluster.copies("k").values())) == 1)
+    assert cluster.run_until(lambda: agree_on(cluster, "k"))
     assert isinstance(cluster.put("n2", "k", "new", client=9, sequence=1, attempt=2), PutDone)
     assert values(cluster, "k") == {b"hidden", b"new"}
 
@@ -211,8 +188,7 @@ def test_an_overwrite_that_cannot_know_what_it_replaces_is_indeterminate_in_stri
     cluster = VirtualCluster(3, w=1, r=3)
     cluster.put("n1", "k", "old", w=3)
     cluster.cut.update({("n3", "n1"), ("n3", "n2")})
-    reply = cluster.put("n1", "k", "new")
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
+    assert failure_of(cluster.put("n1", "k", "new")) == FailureKind.INDETERMINATE
 
 
 def test_an_overwrite_that_waits_for_witnesses_does_not_complain_of_acknowledgements():
@@ -223,5 +199,5 @@ def test_an_overwrite_that_waits_for_witnesses_does_not_complain_of_acknowledgem
     cluster.heal()
     cluster.cut.update({("n3", "n1"), ("n3", "n2")})
     reply = cluster.put("n1", "k", "new")
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
+    assert failure_of(reply) == FailureKind.INDETERMINATE
     assert reply.message.startswith("2 of R=3 replicas could say what the value replaces")

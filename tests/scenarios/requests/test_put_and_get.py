@@ -4,25 +4,28 @@ import pytest
 
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.causality.siblings import decode_object
+from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import (
-    Failed,
-    GetDone,
-    PutDone,
-    PutKind,
-    RepairMode,
-)
+from kvctl_node.protocol.client_messages import GetDone, PutDone, PutKind, RepairMode
 from kvctl_node.protocol.peer_messages import (
     Forward,
     ForwardReply,
-    ReplicaGetReply,
     ReplicaPut,
     ReplicaPutAck,
     ReplicaRefused,
 )
 from kvctl_node.protocol.repair_messages import HandoffPut
-from tests.scenarios.answers import token_of, values
-from tests.scenarios.repair.repairing import say, watch
+from tests.scenarios.answers import failure_of, token_of, values
+from tests.scenarios.repair.repairing import (
+    agree_on,
+    cut_off,
+    damage,
+    losing,
+    outsider_of,
+    restart,
+    say,
+    watch,
+)
 
 
 def test_a_put_is_read_back_through_every_node():
@@ -33,8 +36,7 @@ def test_a_put_is_read_back_through_every_node():
         assert values(cluster.get(name, "k")) == ["v"]
 
 
-def test_a_key_nobody_wrote_is_absent_on_the_evidence_of_r_replicas():
-    cluster = VirtualCluster(3)
+def test_a_key_nobody_wrote_is_absent_on_the_evidence_of_r_replicas(cluster):
     reply = cluster.get("n1", "nothing")
     assert isinstance(reply, GetDone) and reply.content == b"" and len(reply.replied) >= 2
 
@@ -51,8 +53,7 @@ def test_one_user_who_overwrites_through_random_nodes_never_meets_a_sibling(seed
         assert values(cluster.get(via, "k")) == [f"v{number}"]
 
 
-def test_two_writers_from_one_context_through_one_node_leave_two_siblings():
-    cluster = VirtualCluster(3)
+def test_two_writers_from_one_context_through_one_node_leave_two_siblings(cluster):
     base = cluster.put("n1", "k", "base")
     context = token_of(cluster, "k", base)
     cluster.put("n2", "k", "a", kind=PutKind.CONTEXT, context=context)
@@ -61,8 +62,7 @@ def test_two_writers_from_one_context_through_one_node_leave_two_siblings():
     assert sorted(values(cluster.get("n3", "k"))) == ["a", "b"]
 
 
-def test_a_key_deleted_twice_from_one_context_is_no_conflict():
-    cluster = VirtualCluster(3)
+def test_a_key_deleted_twice_from_one_context_is_no_conflict(cluster):
     context = token_of(cluster, "k", cluster.put("n1", "k", "base"))
     for _ in range(2):
         done = cluster.put("n2", "k", None, kind=PutKind.CONTEXT, context=context)
@@ -70,97 +70,79 @@ def test_a_key_deleted_twice_from_one_context_is_no_conflict():
     assert done.siblings == 1
 
 
-def test_two_blind_puts_leave_two_siblings():
-    cluster = VirtualCluster(3)
+def test_two_blind_puts_leave_two_siblings(cluster):
     cluster.put("n1", "k", "a", kind=PutKind.BLIND)
     cluster.put("n2", "k", "b", kind=PutKind.BLIND)
     assert sorted(values(cluster.get("n3", "k"))) == ["a", "b"]
 
 
-def test_a_context_of_another_key_is_refused_and_nothing_is_stored():
-    cluster = VirtualCluster(3)
+def test_a_context_of_another_key_is_refused_and_nothing_is_stored(cluster):
     context = token_of(cluster, "one", cluster.put("n1", "one", "v"))
     refused = cluster.put("n1", "two", "v", kind=PutKind.CONTEXT, context=context)
-    assert isinstance(refused, Failed) and refused.kind == FailureKind.WRONG_CONTEXT
+    assert failure_of(refused) == FailureKind.WRONG_CONTEXT
     assert set(cluster.copies("two").values()) == {None}
 
 
-def test_a_put_without_reachable_quorum_is_unavailable_and_leaves_no_trace():
-    cluster = VirtualCluster(3)
+def test_a_put_without_reachable_quorum_is_unavailable_and_leaves_no_trace(cluster):
     cluster.kill("n2")
     cluster.kill("n3")
     cluster.run_for(0.1)
     for kind in (PutKind.BLIND, PutKind.OVERWRITE):
-        refused = cluster.put("n1", "k", "lost", kind=kind)
-        assert isinstance(refused, Failed) and refused.kind == FailureKind.UNAVAILABLE
+        assert failure_of(cluster.put("n1", "k", "lost", kind=kind)) == FailureKind.UNAVAILABLE
     cluster.start("n2")
     cluster.start("n3")
     cluster.run_for(10)
     assert set(cluster.copies("k").values()) == {None}
 
 
-def test_a_put_that_loses_its_quorum_after_storing_is_indeterminate():
-    cluster = VirtualCluster(3)
+def test_a_put_that_loses_its_quorum_after_storing_is_indeterminate(cluster):
     cluster.isolate(["n1"])
     reply = cluster.put("n1", "k", "maybe", kind=PutKind.BLIND)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
+    assert failure_of(reply) == FailureKind.INDETERMINATE
     assert cluster.copies("k")["n1"] is not None
 
 
-def test_a_retry_that_cannot_read_is_unavailable_because_nothing_was_stored():
-    cluster = VirtualCluster(3)
+def test_a_retry_that_cannot_read_is_unavailable_because_nothing_was_stored(cluster):
     cluster.isolate(["n1"])
-    reply = cluster.put("n1", "k", "never", attempt=1)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.put("n1", "k", "never", attempt=1)) == FailureKind.UNAVAILABLE
     assert set(cluster.copies("k").values()) == {None}
 
 
 def test_an_overwriting_put_that_fewer_than_r_can_vouch_for_is_unavailable_in_strict_mode():
     cluster = VirtualCluster(3, w=1, r=3)
     cluster.kill("n3")
-    reply = cluster.put("n1", "k", "never")
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.put("n1", "k", "never")) == FailureKind.UNAVAILABLE
     assert set(cluster.copies("k").values()) == {None}
 
 
 def test_w_equal_to_n_fails_with_one_node_down():
     cluster = VirtualCluster(3, w=3, r=1)
     cluster.kill("n3")
-    reply = cluster.put("n1", "k", "v")
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.put("n1", "k", "v")) == FailureKind.UNAVAILABLE
     assert isinstance(cluster.put("n1", "k", "v", w=2), PutDone)
 
 
-def test_a_silent_link_is_known_dead_after_the_window_and_refused_from_then_on():
-    cluster = VirtualCluster(3)
-    cluster.isolate(["n1"])
-    cluster.run_for(6)
-    sent = []
-    cluster.tap = lambda sender, receiver, message: sent.append(message) or True
-    reply = cluster.put("n1", "k", "v", kind=PutKind.BLIND)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
-    assert not [one for one in sent if isinstance(one, ReplicaPut)]
+def test_a_silent_link_is_known_dead_after_the_window_and_refused_from_then_on(cluster):
+    cut_off(cluster, "n1")
+    sent = watch(cluster, ReplicaPut)
+    assert failure_of(cluster.put("n1", "k", "v", kind=PutKind.BLIND)) == FailureKind.UNAVAILABLE
+    assert not sent
 
 
 def test_a_request_is_forwarded_once_to_a_node_that_holds_the_key():
     cluster = VirtualCluster(5)
-    forwards = []
-    cluster.tap = lambda sender, receiver, message: (
-        forwards.append((sender, receiver)) or True if isinstance(message, Forward) else True
-    )
-    owners = set(cluster.copies("k"))
-    outsider = next(name for name in cluster.hosts if name not in owners)
+    forwards = watch(cluster, Forward)
+    outsider = outsider_of(cluster, "k")
     done = cluster.put(outsider, "k", "v")
-    assert isinstance(done, PutDone) and done.coordinator in owners
-    assert forwards == [(outsider, done.coordinator)]
+    assert isinstance(done, PutDone) and done.coordinator in cluster.copies("k")
+    assert [(sender, to) for sender, to, _ in forwards] == [(outsider, done.coordinator)]
     assert values(cluster.get(outsider, "k")) == ["v"]
 
 
 def test_a_forwarded_put_whose_target_is_silent_is_left_to_its_client():
     """An answer that nobody knows the fate of the put would end it; silence lets it go on."""
     cluster = VirtualCluster(5)
-    owners = set(cluster.copies("k"))
-    outsider = next(name for name in cluster.hosts if name not in owners)
+    outsider = outsider_of(cluster, "k")
     cluster.tap = lambda sender, receiver, message: not isinstance(message, Forward)
     put = cluster.put_request("k", "v", client=9, sequence=1)
     cluster.send(outsider, put)
@@ -168,21 +150,18 @@ def test_a_forwarded_put_whose_target_is_silent_is_left_to_its_client():
     assert put.id not in cluster.replies
     assert not cluster.node(outsider).parts.requests.in_flight.unanswered
     cluster.tap = None
-    again = cluster.put_request("k", "v", client=9, sequence=1, attempt=1)
-    cluster.send(outsider, again)
-    assert isinstance(cluster.answer(again.id), PutDone)
+    assert isinstance(cluster.put(outsider, "k", "v", client=9, sequence=1, attempt=1), PutDone)
 
 
 def test_a_forwarded_put_that_reaches_a_later_life_of_its_target_is_refused():
     """It may be a second copy of a message that the earlier life has answered."""
     cluster = VirtualCluster(5)
     cluster.run_for(2)
-    outsider = next(name for name in cluster.hosts if name not in cluster.copies("k"))
+    outsider = outsider_of(cluster, "k")
     forwards = watch(cluster, Forward)
     cluster.put(outsider, "k", "v")
     [(_, target, forward)] = forwards
-    cluster.kill(target)
-    cluster.start(target)
+    restart(cluster, target)
     cluster.run_for(1)
     answers = watch(cluster, ReplicaRefused, ForwardReply)
     say(cluster, outsider, target, forward)
@@ -194,7 +173,7 @@ def test_a_request_is_not_handed_to_an_owner_that_owes_an_answer(seed):
     """It may be silent for longer than a request takes before it counts as unreachable."""
     cluster = VirtualCluster(5, seed=seed)
     paused, *others = cluster.copies("k")
-    outsider = next(name for name in cluster.hosts if name not in {paused, *others})
+    outsider = outsider_of(cluster, "k")
     cluster.pause(paused)
     owed_s = cluster.node(outsider).parts.membership.liveness.owed_s
     assert cluster.run_until(lambda: set(owed_s) == {paused})
@@ -204,33 +183,30 @@ def test_a_request_is_not_handed_to_an_owner_that_owes_an_answer(seed):
         assert isinstance(done, PutDone) and done.coordinator in others
 
 
-def test_a_read_mends_every_replica_that_differs():
-    cluster = VirtualCluster(3)
-    loses_writes_to(cluster, "n3")
+def test_a_read_mends_every_replica_that_differs(cluster):
+    cluster.tap = losing("n3", ReplicaPut, HandoffPut)
     cluster.put("n1", "k", "v")
     cluster.run_for(5)
     assert cluster.copies("k")["n3"] is None
     cluster.tap = None
     assert values(cluster.get("n1", "k")) == ["v"]
-    assert cluster.run_until(lambda: len(set(cluster.copies("k").values())) == 1, 5)
+    assert cluster.run_until(lambda: agree_on(cluster, "k"), 5)
     assert None not in cluster.copies("k").values()
 
 
-def test_a_tombstone_is_repaired_like_any_other_version():
-    cluster = VirtualCluster(3)
+def test_a_tombstone_is_repaired_like_any_other_version(cluster):
     cluster.put("n1", "k", "v")
     cluster.run_for(1)
-    loses_writes_to(cluster, "n3")
+    cluster.tap = losing("n3", ReplicaPut, HandoffPut)
     cluster.put("n1", "k", None)
     cluster.run_for(5)
     cluster.tap = None
     assert values(cluster.get("n2", "k")) == []
-    assert cluster.run_until(lambda: len(set(cluster.copies("k").values())) == 1, 5)
+    assert cluster.run_until(lambda: agree_on(cluster, "k"), 5)
     assert decode_object(cluster.copies("k")["n3"]).deleted
 
 
-def test_a_blocking_read_answers_only_once_the_merge_is_at_a_quorum():
-    cluster = VirtualCluster(3)
+def test_a_blocking_read_answers_only_once_the_merge_is_at_a_quorum(cluster):
     cluster.tap = lambda sender, receiver, message: not isinstance(message, ReplicaPut)
     cluster.put("n1", "k", "v", kind=PutKind.BLIND, w=1)
     held = []
@@ -238,15 +214,14 @@ def test_a_blocking_read_answers_only_once_the_merge_is_at_a_quorum():
         held.append(message) or False if isinstance(message, ReplicaPut) else True
     )
     reply = cluster.get("n1", "k", repair=RepairMode.BLOCKING)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE and held
+    assert failure_of(reply) == FailureKind.UNAVAILABLE and held
     cluster.tap = None
     assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["v"]
     assert sum(copy is not None for copy in cluster.copies("k").values()) >= 2
 
 
 @pytest.mark.slow
-def test_every_acknowledged_write_survives_killing_each_node_in_turn():
-    cluster = VirtualCluster(3)
+def test_every_acknowledged_write_survives_killing_each_node_in_turn(cluster):
     for number in range(30):
         victim = f"n{number % 3 + 1}"
         other = f"n{(number + 1) % 3 + 1}"
@@ -260,49 +235,31 @@ def test_every_acknowledged_write_survives_killing_each_node_in_turn():
         assert values(cluster.get("n2", f"d{number}")) == [f"w{number}"]
 
 
-def test_a_replica_acknowledges_only_what_its_disk_has():
-    cluster = VirtualCluster(3)
-    acks = []
-
-    def watch(sender, receiver, message):
-        if isinstance(message, ReplicaPutAck):
-            acks.append(sender)
-        return True
-
-    cluster.tap = watch
+def test_a_replica_acknowledges_only_what_its_disk_has(cluster):
+    acks = watch(cluster, ReplicaPutAck)
     cluster.put("n1", "k", "v")
     cluster.run_for(1)
-    for name in [*acks, "n1"]:
+    for name in cluster.hosts:
         cluster.kill(name)
     for name in cluster.hosts:
         cluster.start(name)
-    assert sorted(acks) == ["n2", "n3"]
+    assert sorted(sender for sender, _, _ in acks) == ["n2", "n3"]
     assert None not in cluster.copies("k").values()
 
 
-def test_a_replica_whose_copy_is_damaged_is_no_evidence_of_absence():
-    cluster = VirtualCluster(3)
+def test_a_replica_whose_copy_is_damaged_is_no_evidence_of_absence(cluster):
     cluster.put("n1", "k", "v", w=3)
-    key = b"k"
-    partition = cluster.ring.partition_of(key)
     for name in ("n1", "n2"):
-        cluster.hosts[name].storage.corrupt(partition, key)
-    replies = []
-    cluster.tap = lambda sender, receiver, message: (
-        replies.append(message) or True if isinstance(message, ReplicaGetReply) else True
-    )
-    reply = cluster.get("n1", "k")
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+        damage(cluster, name, "k")
+    assert failure_of(cluster.get("n1", "k")) == FailureKind.UNAVAILABLE
     assert values(cluster.get("n3", "k", r=1)) == ["v"]
     cluster.run_for(1)
     assert values(cluster.get("n1", "k", r=3)) == ["v"], "the read repaired the damaged copies"
 
 
-def test_a_put_over_a_damaged_copy_uses_a_new_actor():
-    cluster = VirtualCluster(3)
+def test_a_put_over_a_damaged_copy_uses_a_new_actor(cluster):
     cluster.put("n1", "k", "v", w=3)
-    partition = cluster.ring.partition_of(b"k")
-    cluster.hosts["n1"].storage.corrupt(partition, b"k")
+    damage(cluster, "n1", "k")
     assert isinstance(cluster.put("n1", "k", "w"), PutDone)
     stored = decode_object(cluster.copies("k")["n1"])
     assert [s.actor for s in stored.siblings] == ["n1#2"]
@@ -312,38 +269,25 @@ def test_a_put_over_a_damaged_copy_uses_a_new_actor():
 
 
 def test_a_node_over_its_limit_of_requests_answers_overloaded():
-    from kvctl_node.config import LimitsConfig
-
     cluster = VirtualCluster(3, limits=LimitsConfig(requests_in_flight_max=2))
     cluster.isolate(["n1"])
     requests = [cluster.put_request(f"k{i}", "v", kind=PutKind.BLIND) for i in range(3)]
     for request in requests:
         cluster.send("n1", request)
-    last = cluster.answer(requests[-1].id, 0.1)
-    assert isinstance(last, Failed) and last.kind == FailureKind.OVERLOADED
+    assert failure_of(cluster.answer(requests[-1].id, 0.1)) == FailureKind.OVERLOADED
     assert cluster.copies("k2")["n1"] is None
 
 
-def test_a_full_disk_refuses_writes_definitely_and_still_reads():
-    cluster = VirtualCluster(3)
+def test_a_full_disk_refuses_writes_definitely_and_still_reads(cluster):
     cluster.put("n1", "k", "v")
     for host in cluster.hosts.values():
         host.storage.full = True
-    refused = cluster.put("n1", "k", "w")
-    assert isinstance(refused, Failed) and refused.kind == FailureKind.OVERLOADED
+    assert failure_of(cluster.put("n1", "k", "w")) == FailureKind.OVERLOADED
     assert values(cluster.get("n1", "k")) == ["v"]
 
 
-def loses_writes_to(cluster, node):
-    """Lose whatever would bring a value to a node, hints included."""
-    cluster.tap = lambda sender, receiver, message: (
-        not (receiver == node and isinstance(message, ReplicaPut | HandoffPut))
-    )
-
-
-def test_the_copy_of_a_rebuilding_replica_is_merged_but_does_not_count():
-    cluster = VirtualCluster(3)
-    loses_writes_to(cluster, "n2")
+def test_the_copy_of_a_rebuilding_replica_is_merged_but_does_not_count(cluster):
+    cluster.tap = losing("n2", ReplicaPut, HandoffPut)
     cluster.put("n1", "k", "old", kind=PutKind.BLIND)
     cluster.run_for(5)
     cluster.kill("n3")
@@ -354,8 +298,7 @@ def test_the_copy_of_a_rebuilding_replica_is_merged_but_does_not_count():
     cluster.run_for(1)
     done = cluster.put("n2", "k", "new", kind=PutKind.BLIND)
     assert isinstance(done, PutDone) and set(done.acked) == {"n2", "n3"}
-    reply = cluster.get("n2", "k")
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE, "n1 has more"
+    assert failure_of(cluster.get("n2", "k")) == FailureKind.UNAVAILABLE, "n1 has more"
     cluster.start("n1")
     cluster.run_for(1)
     assert sorted(values(cluster.get("n2", "k", r=2))) == ["new", "old"]

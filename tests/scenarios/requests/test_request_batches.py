@@ -10,8 +10,6 @@ from kvctl_node.causality.siblings import decode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
-    AdminDone,
-    ClientAdmin,
     ClientGet,
     ClientPut,
     Failed,
@@ -20,18 +18,12 @@ from kvctl_node.protocol.client_messages import (
     PutKind,
     RepairMode,
 )
-from kvctl_node.protocol.peer_messages import (
-    PeerMessage,
-    ReplicaGet,
-    ReplicaGets,
-    ReplicaPut,
-    ReplicaPuts,
-)
+from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaGets, ReplicaPut, ReplicaPuts
 from kvctl_node.replication.replica.renewed_copies import TOGETHER_MIN
 from kvctl_node.requests import request_batch
-from tests.scenarios.answers import values
+from tests.scenarios.answers import failure_of, values
 from tests.scenarios.frames import KEYS, Tap, ask, gets, in_flight, puts, write_behind_back
-from tests.scenarios.repair.repairing import damage
+from tests.scenarios.repair.repairing import admin, agree_on, damage, store, watch
 
 
 def test_puts_and_gets_of_a_frame_travel_in_one_message_to_each_replica(
@@ -46,7 +38,7 @@ def test_puts_and_gets_of_a_frame_travel_in_one_message_to_each_replica(
     assert (tap.kinds[ReplicaGets], tap.kinds[ReplicaGet]) == (2, 0)
     assert all(isinstance(one, GetDone) and "n1" in one.replied for one in read)
     cluster.run_for(0.1)
-    assert all(len(set(cluster.copies(key).values())) == 1 for key in KEYS)
+    assert agree_on(cluster, *KEYS)
     assert in_flight(cluster) == 0
 
 
@@ -73,9 +65,7 @@ def test_an_overwrite_waits_for_r_witnesses_even_where_w_is_one() -> None:
     ask(cluster, *puts(cluster, *KEYS))
     cluster.run_for(0.1)
     write_behind_back(cluster, "n2", "k4", b"beside")
-    theirs, parts = cluster.copies("k4")["n2"], cluster.node("n3").parts
-    assert theirs is not None
-    parts.replica.apply(parts.ring.map.partition_of(b"k4"), b"k4", theirs, b"")
+    store(cluster, "n3", "k4", cluster.copies("k4")["n2"])
     ask(cluster, *puts(cluster, *KEYS, value="new"))
     cluster.run_for(1.0)
     assert values(cluster.get("n2", "k4", r=3)) == ["new of k4"]
@@ -100,8 +90,7 @@ def test_where_a_copy_is_doubted_no_get_of_the_frame_counts_it_as_evidence(
     cluster.cut.add(("n3", "n1"))
     cluster.node("n1").parts.replica.doubted.add(b"a")
     doubted, sound = ask(cluster, *gets(cluster, "a", "b"))
-    assert isinstance(doubted, Failed)
-    assert doubted.kind == FailureKind.UNAVAILABLE
+    assert failure_of(doubted) == FailureKind.UNAVAILABLE
     assert isinstance(sound, GetDone)
 
 
@@ -125,13 +114,9 @@ def test_a_frame_of_overwrites_that_comes_twice_is_applied_once(cluster: Virtual
 def test_while_somebody_watches_every_request_of_a_frame_is_told_of(
     cluster: VirtualCluster,
 ) -> None:
-    cluster.send("n1", ClientAdmin(1, "operations", {}))
-    cluster.answer(1)
+    admin(cluster, "n1", "operations")
     ask(cluster, *puts(cluster, "a", "b"), *gets(cluster, "a", "b"))
-    cluster.send("n1", ClientAdmin(2, "operations", {}))
-    told = cluster.answer(2)
-    assert isinstance(told, AdminDone)
-    rows = [(row["op"], row["key"]) for row in told.result["operations"]]
+    rows = [(row["op"], row["key"]) for row in admin(cluster, "n1", "operations")["operations"]]
     assert sorted(rows) == [("get", "a"), ("get", "b"), ("put", "a"), ("put", "b")]
 
 
@@ -151,7 +136,7 @@ def test_a_get_that_asks_for_something_special_goes_alone(
     ask(cluster, *puts(cluster, *KEYS))
     tap = Tap(cluster)
     first, second, third = gets(cluster, *KEYS[:3])
-    odd = ClientGet(second.id, **{"key": second.key, "deadline_ms": second.deadline_ms, **special})  # type: ignore[arg-type]
+    odd = msgspec.structs.replace(second, **special)
     answers = ask(cluster, first, odd, third)
     assert all(isinstance(one, GetDone) for one in answers)
     assert tap.kinds[ReplicaGet] == 2
@@ -203,16 +188,10 @@ def test_batches_have_a_bounded_length_and_size(
 def test_a_batch_is_never_larger_than_a_frame_may_be() -> None:
     limits = LimitsConfig(value_bytes_max=8_000, frame_bytes_max=16_000)
     cluster = VirtualCluster(3, limits=limits)
-    sizes: list[int] = []
-
-    def weigh(_sender: str, _receiver: str, message: PeerMessage) -> bool:
-        if isinstance(message, ReplicaPuts):
-            sizes.append(sum(len(put[0]) + len(put[1]) for put in message.puts))
-        return True
-
-    cluster.tap = weigh
+    batches = watch(cluster, ReplicaPuts)
     done = ask(cluster, *puts(cluster, *KEYS, value="x" * 3_000))
     assert all(isinstance(one, PutDone) for one in done)
+    sizes = [sum(len(put[0]) + len(put[1]) for put in one.puts) for _, _, one in batches]
     assert len(sizes) == 2 * 4
     assert max(sizes) <= 8_000
 

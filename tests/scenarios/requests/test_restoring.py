@@ -10,8 +10,9 @@ from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.restored_object import KeptObject, encode_kept
 from kvctl_node.causality.siblings import encode_context
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import ClientPut, Failed, PutDone, PutKind
-from tests.scenarios.answers import token_of, values
+from kvctl_node.protocol.client_messages import ClientPut, PutDone, PutKind
+from tests.scenarios.answers import failure_of, token_of, values
+from tests.scenarios.repair.repairing import agree_on
 
 KEPT = KeptObject({"n1": 4, "n2": 1}, (("n1", 3, b"red"), ("n2", 1, b"blue")))
 
@@ -41,7 +42,7 @@ def test_a_restored_key_takes_the_place_of_what_was_seen_and_lives_on(cluster: V
         cluster.put(name, "k", name, kind=PutKind.BLIND)
     assert sorted(values(cluster.get("n1", "k", r=3))) == ["green", "n1", "n2", "n3"]
     cluster.run_for(1)
-    assert len(set(cluster.copies("k").values())) == 1
+    assert agree_on(cluster, "k")
 
 
 def test_a_restored_key_that_is_malformed_leaves_no_trace(cluster: VirtualCluster):
@@ -56,6 +57,5 @@ def test_a_restored_key_that_is_malformed_leaves_no_trace(cluster: VirtualCluste
     ):
         request = restore_request(cluster, context, content)
         cluster.send("n1", request)
-        refused = cluster.answer(request.id)
-        assert isinstance(refused, Failed) and refused.kind == kind, refused
+        assert failure_of(cluster.answer(request.id)) == kind
     assert set(cluster.copies("k").values()) == {None}

@@ -10,33 +10,27 @@ from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind, ScanDo
 from kvctl_node.protocol.peer_messages import ReplicaPut
 from kvctl_node.protocol.repair_messages import HandoffPut
 from tests.contexts import includes
-from tests.scenarios.answers import values
-from tests.scenarios.repair.repairing import losing
+from tests.scenarios.answers import failure_of, values
+from tests.scenarios.repair.repairing import agree_on, losing
 from tests.simulation.options import TIMING
 
+FIRST = {"client": 9, "sequence": 1}
+AGAIN = {**FIRST, "attempt": 1}
+"""Two attempts of one request."""
 
-def test_a_retry_of_an_applied_put_is_not_applied_twice():
-    cluster = VirtualCluster(3)
-    request = cluster.put_request("k", "v", kind=PutKind.BLIND, client=9, sequence=1)
-    cluster.send("n1", request)
-    first = cluster.answer(request.id)
-    again = cluster.put_request("k", "v", kind=PutKind.BLIND, client=9, sequence=1, attempt=1)
-    cluster.send("n2", again)
-    second = cluster.answer(again.id)
+
+def test_a_retry_of_an_applied_put_is_not_applied_twice(cluster):
+    first = cluster.put("n1", "k", "v", kind=PutKind.BLIND, **FIRST)
+    second = cluster.put("n2", "k", "v", kind=PutKind.BLIND, **AGAIN)
     assert isinstance(second, PutDone) and second.siblings == 1
     assert includes(decode_context(second.context), decode_context(first.context))
     assert values(cluster.get("n3", "k")) == ["v"]
 
 
-def test_a_retry_of_a_put_that_was_overwritten_since_does_not_bring_it_back():
-    cluster = VirtualCluster(3)
-    old = cluster.put_request("k", "old", client=9, sequence=1)
-    cluster.send("n1", old)
-    assert isinstance(cluster.answer(old.id), PutDone)
+def test_a_retry_of_a_put_that_was_overwritten_since_does_not_bring_it_back(cluster):
+    assert isinstance(cluster.put("n1", "k", "old", **FIRST), PutDone)
     cluster.put("n2", "k", "new")
-    again = cluster.put_request("k", "old", client=9, sequence=1, attempt=1)
-    cluster.send("n3", again)
-    assert isinstance(cluster.answer(again.id), PutDone)
+    assert isinstance(cluster.put("n3", "k", "old", **AGAIN), PutDone)
     assert values(cluster.get("n1", "k")) == ["new"]
 
 
@@ -45,23 +39,18 @@ def test_a_delayed_first_attempt_whose_retry_was_overwritten_does_not_bring_its_
     """A coordinator that has missed both stores it, and takes it back when the others report."""
     cluster = VirtualCluster(3)
     cluster.tap = losing(unaware, ReplicaPut, HandoffPut)
-    first = cluster.put_request("k", "old", client=9, sequence=1)
-    retry = cluster.put_request("k", "old", client=9, sequence=1, attempt=1)
-    cluster.send("n2", retry)
-    assert isinstance(cluster.answer(retry.id), PutDone)
+    first = cluster.put_request("k", "old", **FIRST)
+    assert isinstance(cluster.put("n2", "k", "old", **AGAIN), PutDone)
     cluster.put("n2", "k", "new")
     cluster.send("n1", first)
     assert isinstance(cluster.answer(first.id), PutDone)
     assert values(cluster.get("n3", "k", r=3)) == ["new"]
 
 
-def test_a_scan_does_not_show_a_first_attempt_whose_retry_was_deleted():
-    cluster = VirtualCluster(3)
+def test_a_scan_does_not_show_a_first_attempt_whose_retry_was_deleted(cluster):
     cluster.isolate(["n1"])
-    cluster.send("n1", cluster.put_request("k", "old", client=9, sequence=1))
-    retry = cluster.put_request("k", "old", client=9, sequence=1, attempt=1)
-    cluster.send("n2", retry)
-    assert isinstance(cluster.answer(retry.id), PutDone)
+    cluster.send("n1", cluster.put_request("k", "old", **FIRST))
+    assert isinstance(cluster.put("n2", "k", "old", **AGAIN), PutDone)
     assert isinstance(cluster.put("n2", "k", None), PutDone)
     cluster.heal()
     scanned = cluster.scan("n2")
@@ -71,19 +60,16 @@ def test_a_scan_does_not_show_a_first_attempt_whose_retry_was_deleted():
 
 
 @pytest.mark.parametrize("kind", [PutKind.BLIND, PutKind.OVERWRITE])
-def test_a_put_past_its_deadline_is_refused_and_nothing_is_stored(kind):
-    cluster = VirtualCluster(3)
+def test_a_put_past_its_deadline_is_refused_and_nothing_is_stored(cluster, kind):
     request = cluster.put_request("k", "late", kind=kind, timeout_s=0.5)
     cluster.run_for(1)
     cluster.send("n1", request)
-    refused = cluster.answer(request.id)
-    assert isinstance(refused, Failed) and refused.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.answer(request.id)) == FailureKind.UNAVAILABLE
     cluster.run_for(5)
     assert set(cluster.copies("k").values()) == {None}
 
 
-def test_a_coordinator_that_stalls_between_reading_and_storing_does_not_store_late():
-    cluster = VirtualCluster(3)
+def test_a_coordinator_that_stalls_between_reading_and_storing_does_not_store_late(cluster):
     request = cluster.put_request("k", "late", timeout_s=1)
     cluster.send("n1", request)
     cluster.pause("n1")
@@ -94,26 +80,27 @@ def test_a_coordinator_that_stalls_between_reading_and_storing_does_not_store_la
     assert values(cluster.get("n1", "k", r=3)) == ["new"]
 
 
-def test_a_retry_of_a_put_that_was_never_applied_is_applied():
-    cluster = VirtualCluster(3)
-    again = cluster.put_request("k", "v", client=9, sequence=1, attempt=1)
-    cluster.send("n2", again)
-    assert isinstance(cluster.answer(again.id), PutDone)
+def test_a_retry_of_a_put_that_was_never_applied_is_applied(cluster):
+    assert isinstance(cluster.put("n2", "k", "v", **AGAIN), PutDone)
     assert values(cluster.get("n1", "k")) == ["v"]
+
+
+def overwrite_and_delete(cluster, via, key, overwrites):
+    for number in range(overwrites):
+        assert isinstance(cluster.put(via, key, f"v{number}"), PutDone)
+    assert isinstance(cluster.put(via, key, None), PutDone)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("overwrites", [0, 400])
-def test_a_put_that_was_sent_twice_and_superseded_stays_gone(overwrites):
+def test_a_put_that_was_sent_twice_and_superseded_stays_gone(cluster, overwrites):
     """n1 alone has the first attempt, and comes back after the delete."""
-    cluster = VirtualCluster(3)
     cluster.isolate(["n1"])
-    first = cluster.put_request("k", "old", client=9, sequence=1)
-    cluster.send("n1", first)
-    assert isinstance(cluster.answer(first.id), Failed)
-    send_again_and_delete(cluster, "n2", overwrites)
+    assert isinstance(cluster.put("n1", "k", "old", **FIRST), Failed)
+    assert isinstance(cluster.put("n2", "k", "old", **AGAIN), PutDone)
+    overwrite_and_delete(cluster, "n2", "k", overwrites)
     cluster.heal()
-    assert cluster.run_until(lambda: len(set(cluster.copies("k").values())) == 1)
+    assert cluster.run_until(lambda: agree_on(cluster, "k"))
     assert values(cluster.get("n1", "k")) == []
 
 
@@ -125,16 +112,10 @@ def test_a_put_that_was_superseded_where_nobody_knew_of_its_retry_stays_gone(ove
     key = next(key for key in map(str, range(99)) if "n1" in cluster.copies(key))
     others = [name for name in cluster.copies(key) if name != "n1"]
     cluster.isolate(others)
-    first = cluster.put_request(key, "old", client=9, sequence=1)
-    cluster.send("n1", first)
-    assert isinstance(cluster.answer(first.id), Failed)
-    again = cluster.put_request(key, "old", client=9, sequence=1, attempt=1)
-    cluster.send(others[0], again)
-    assert isinstance(cluster.answer(again.id), PutDone)
+    assert isinstance(cluster.put("n1", key, "old", **FIRST), Failed)
+    assert isinstance(cluster.put(others[0], key, "old", **AGAIN), PutDone)
     assert cluster.run_until(lambda: not any(cluster.reaches("n1", one) for one in others))
-    for number in range(overwrites):
-        assert isinstance(cluster.put("n1", key, f"v{number}"), PutDone)
-    assert isinstance(cluster.put("n1", key, None), PutDone)
+    overwrite_and_delete(cluster, "n1", key, overwrites)
     cluster.tap = lambda sender, receiver, message: not isinstance(message, HandoffPut)
     cluster.heal()
     assert cluster.run_until(lambda: all(cluster.reaches("n1", one) for one in others))
@@ -145,25 +126,13 @@ def test_a_put_that_was_under_way_when_its_node_died_is_remembered_beyond_the_ca
     """n1 comes back alone and supersedes it. The others were sent it again."""
     cluster = VirtualCluster(3, r=1, w=1, limits=LimitsConfig(recent_requests_max=2))
     cluster.isolate(["n1"])
-    cluster.send("n1", cluster.put_request("k", "old", client=9, sequence=1, w=2))
+    cluster.send("n1", cluster.put_request("k", "old", **FIRST, w=2))
     cluster.run_for(0.01)
     cluster.kill("n1")
-    assert isinstance(cluster.put("n2", "k", "old", client=9, sequence=1, attempt=1), PutDone)
+    assert isinstance(cluster.put("n2", "k", "old", **AGAIN), PutDone)
     cluster.start("n1")
     cluster.run_for(1)
-    for number in range(20):
-        assert isinstance(cluster.put("n1", "k", f"v{number}"), PutDone)
-    assert isinstance(cluster.put("n1", "k", None), PutDone)
+    overwrite_and_delete(cluster, "n1", "k", 20)
     cluster.heal()
-    assert cluster.run_until(lambda: len(set(cluster.copies("k").values())) == 1)
+    assert cluster.run_until(lambda: agree_on(cluster, "k"))
     assert values(cluster.get("n1", "k")) == []
-
-
-def send_again_and_delete(cluster, via, overwrites):
-    """The second attempt is stored, and then superseded again and again."""
-    again = cluster.put_request("k", "old", client=9, sequence=1, attempt=1)
-    cluster.send(via, again)
-    assert isinstance(cluster.answer(again.id), PutDone)
-    for number in range(overwrites):
-        assert isinstance(cluster.put(via, "k", f"v{number}"), PutDone)
-    assert isinstance(cluster.put(via, "k", None), PutDone)

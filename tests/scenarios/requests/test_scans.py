@@ -9,6 +9,7 @@ from kvctl_node.config.data_centers import Level
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientScan, Failed, PutKind, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaScanReply
+from tests.scenarios.answers import failure_of
 from tests.scenarios.members.steered_moves import KEY, Stage
 
 
@@ -46,12 +47,11 @@ def test_a_scan_without_r_owners_of_a_partition_is_unavailable(take_away):
     cluster.run_for(0.1)
     reply = cluster.scan("n1")
     assert cluster.time_s < 0.3 + cluster.config.timing.replica_timeout_ms / 1000
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+    assert failure_of(reply) == FailureKind.UNAVAILABLE
     assert isinstance(cluster.scan("n1", r=1), ScanDone)
 
 
-def test_a_scan_for_conflicts_reads_no_other_keys(monkeypatch: pytest.MonkeyPatch):
-    cluster = VirtualCluster(3)
+def test_a_scan_for_conflicts_reads_no_other_keys(cluster, monkeypatch: pytest.MonkeyPatch):
     for number in range(50):
         cluster.put("n1", f"calm{number}", "v", w=3)
     for key in ("torn", "rent", "settled"):

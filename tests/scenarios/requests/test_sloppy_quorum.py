@@ -7,39 +7,33 @@ from kvctl.lab.virtual_network import LinkQuality
 from kvctl_node.causality.siblings import decode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone, PutKind
+from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
+from tests.scenarios.answers import failure_of, values
+from tests.scenarios.repair.repairing import damage, hints
 
 
-def values(content):
+def values_in(content):
     return sorted(s.value.decode() for s in decode_object(content).siblings if s.value is not None)
 
 
-def read(cluster, via, key, **options):
-    reply = cluster.get(via, key, **options)
-    assert isinstance(reply, GetDone), reply
-    return values(reply.content) if reply.content else []
-
-
-def hints(cluster):
-    return sum(host.node.parts.handoff.count for host in cluster.hosts.values() if host.node)
-
-
-def key_owned_by(cluster, *owners):
+def key_owned_by(cluster, *owners, prefix="k"):
     """A key whose first owners are exactly these, in any order."""
-    ring = cluster.ring
-    for number in range(100_000):
-        key = f"k{number}"
-        if set(ring.owners_of(ring.partition_of(key.encode()))) == set(owners):
-            return key
-    raise AssertionError("no such key")
+    keys = (f"{prefix}{number}" for number in range(100_000))
+    return next(key for key in keys if set(cluster.copies(key)) == set(owners))
+
+
+def without_n3(nodes, mode="sloppy", **options):
+    """A cluster whose other nodes have noticed that n3 was killed."""
+    cluster = VirtualCluster(nodes, mode=mode, **options)
+    cluster.kill("n3")
+    cluster.run_for(0.1)
+    return cluster
 
 
 def test_a_stand_in_takes_the_write_and_the_answer_says_for_whom():
-    cluster = VirtualCluster(5, mode="sloppy")
+    cluster = without_n3(5)
     key = key_owned_by(cluster, "n1", "n2", "n3")
-    cluster.kill("n3")
-    cluster.run_for(0.1)
     done = cluster.put("n1", key, "v", w=3)
     assert isinstance(done, PutDone)
     assert done.degraded and set(done.hinted.values()) == {"n3"}
@@ -47,31 +41,26 @@ def test_a_stand_in_takes_the_write_and_the_answer_says_for_whom():
 
 
 def test_a_hint_is_delivered_when_its_target_returns_and_the_stand_in_forgets_its_copy():
-    cluster = VirtualCluster(5, mode="sloppy")
+    cluster = without_n3(5)
     key = key_owned_by(cluster, "n1", "n2", "n3")
-    cluster.kill("n3")
-    cluster.run_for(0.1)
     done = cluster.put("n1", key, "v", w=3)
     (stand_in,) = done.hinted
     assert hints(cluster) == 1
     cluster.start("n3")
     assert cluster.run_until(lambda: hints(cluster) == 0, 10)
-    assert values(cluster.copies(key)["n3"]) == ["v"]
+    assert values_in(cluster.copies(key)["n3"]) == ["v"]
     partition = cluster.ring.partition_of(key.encode())
     storage = cluster.hosts[stand_in].storage
     assert cluster.run_until(lambda: storage.get(partition, key.encode()) is None, 10)
 
 
 def test_strict_mode_keeps_hints_that_do_not_count():
-    cluster = VirtualCluster(3, mode="strict")
-    cluster.kill("n3")
-    cluster.run_for(0.1)
+    cluster = without_n3(3, mode="strict")
     assert isinstance(cluster.put("n1", "k", "v"), PutDone)
-    refused = cluster.put("n1", "k", "w", w=3)
-    assert isinstance(refused, Failed) and refused.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.put("n1", "k", "w", w=3)) == FailureKind.UNAVAILABLE
     cluster.start("n3")
     assert cluster.run_until(lambda: hints(cluster) == 0, 10)
-    assert values(cluster.copies("k")["n3"]) == ["v"]
+    assert values_in(cluster.copies("k")["n3"]) == ["v"]
 
 
 def test_both_sides_of_a_partition_accept_writes_and_every_replica_ends_with_both_siblings():
@@ -89,7 +78,7 @@ def test_both_sides_of_a_partition_accept_writes_and_every_replica_ends_with_bot
 
     def settled():
         return all(
-            copy is not None and values(copy) == ["left", "right"]
+            copy is not None and values_in(copy) == ["left", "right"]
             for number in range(20)
             for copy in cluster.copies(f"k{number}").values()
         )
@@ -103,12 +92,11 @@ def test_in_strict_mode_the_minority_refuses_and_its_values_are_never_read():
     key = key_owned_by(cluster, "n3", "n4", "n5")
     cluster.isolate(["n1", "n2"])
     cluster.run_for(8)
-    refused = cluster.put("n1", key, "minority")
-    assert isinstance(refused, Failed) and refused.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.put("n1", key, "minority")) == FailureKind.UNAVAILABLE
     assert isinstance(cluster.put("n4", key, "majority"), PutDone)
     cluster.heal()
     cluster.run_for(10)
-    assert read(cluster, "n1", key) == ["majority"]
+    assert values(cluster.get("n1", key)) == ["majority"]
 
 
 def test_the_miss_of_a_stand_in_is_no_evidence_of_absence():
@@ -117,15 +105,12 @@ def test_the_miss_of_a_stand_in_is_no_evidence_of_absence():
     cluster.put("n3", key, "v")
     cluster.isolate(["n1", "n2"])
     cluster.run_for(8)
-    reply = cluster.get("n1", key)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.get("n1", key)) == FailureKind.UNAVAILABLE
 
 
 @pytest.mark.parametrize("victim", ["holder", "target"])
 def test_all_hints_arrive_though_the_holder_or_the_target_dies_in_the_middle_of_the_drain(victim):
-    cluster = VirtualCluster(3, mode="sloppy", limits=LimitsConfig(handoff_per_s=40))
-    cluster.kill("n3")
-    cluster.run_for(0.1)
+    cluster = without_n3(3, limits=LimitsConfig(handoff_per_s=40))
     for number in range(100):
         assert isinstance(cluster.put("n1", f"k{number}", f"v{number}"), PutDone)
     cluster.start("n3")
@@ -136,18 +121,16 @@ def test_all_hints_arrive_though_the_holder_or_the_target_dies_in_the_middle_of_
     cluster.start(name)
     assert cluster.run_until(lambda: hints(cluster) == 0, 60)
     for number in range(100):
-        assert values(cluster.copies(f"k{number}")["n3"]) == [f"v{number}"]
+        assert values_in(cluster.copies(f"k{number}")["n3"]) == [f"v{number}"]
 
 
 def test_a_hint_stays_until_its_very_content_is_acknowledged():
-    cluster = VirtualCluster(3, mode="sloppy")
-    cluster.kill("n3")
-    cluster.run_for(0.1)
+    cluster = without_n3(3)
     cluster.put("n1", "k", "old")
     cluster.tap = lambda sender, receiver, message: not isinstance(message, HandoffAck)
     cluster.start("n3")
     cluster.run_for(5)
-    assert values(cluster.copies("k")["n3"]) == ["old"] and hints(cluster) >= 1
+    assert values_in(cluster.copies("k")["n3"]) == ["old"] and hints(cluster) >= 1
     cluster.tap = lambda sender, receiver, message: not isinstance(message, HandoffPut)
     cluster.kill("n3")
     cluster.put("n1", "k", "new")
@@ -156,40 +139,29 @@ def test_a_hint_stays_until_its_very_content_is_acknowledged():
     assert hints(cluster) >= 1
     cluster.tap = None
     assert cluster.run_until(lambda: hints(cluster) == 0, 10)
-    assert values(cluster.copies("k")["n3"]) == ["new"]
+    assert values_in(cluster.copies("k")["n3"]) == ["new"]
 
 
 def test_hints_for_one_key_merge_into_one():
-    cluster = VirtualCluster(3, mode="sloppy")
-    cluster.kill("n3")
-    cluster.run_for(0.1)
+    cluster = without_n3(3)
     for number in range(50):
         cluster.put("n1", "k", f"v{number}")
     assert cluster.node("n1").parts.handoff.count == 1
 
 
 def test_a_node_at_its_hint_limit_refuses_to_stand_in_and_counts_what_it_drops():
-    cluster = VirtualCluster(5, mode="sloppy", limits=LimitsConfig(hints_bytes_max=1))
-    first, second = key_owned_by(cluster, "n1", "n2", "n3"), None
-    ring = cluster.ring
-    for number in range(100_000):
-        second = f"other{number}"
-        if set(ring.owners_of(ring.partition_of(second.encode()))) == {"n1", "n2", "n3"}:
-            break
-    cluster.kill("n3")
-    cluster.run_for(0.1)
+    cluster = without_n3(5, limits=LimitsConfig(hints_bytes_max=1))
+    first, second = (key_owned_by(cluster, "n1", "n2", "n3", prefix=one) for one in ("k", "other"))
     for key in (first, second):
         for _ in range(4):
             cluster.put("n1", key, "v", w=2, kind=PutKind.BLIND)
     assert sum(host.node.parts.handoff.dropped for host in cluster.hosts.values() if host.node) > 0
     done = cluster.put("n1", second, "v", w=3, kind=PutKind.BLIND)
-    assert isinstance(done, Failed) and done.kind == FailureKind.INDETERMINATE
+    assert failure_of(done) == FailureKind.INDETERMINATE
 
 
 def test_held_hints_wait_until_they_are_released():
-    cluster = VirtualCluster(3, mode="sloppy")
-    cluster.kill("n3")
-    cluster.run_for(0.1)
+    cluster = without_n3(3)
     cluster.put("n1", "k", "v")
     cluster.node("n1").parts.handoff.hold(True)
     cluster.start("n3")
@@ -201,9 +173,7 @@ def test_held_hints_wait_until_they_are_released():
 
 def test_a_node_brings_no_hints_home_while_its_disk_is_full():
     """To note that they are gone takes room."""
-    cluster = VirtualCluster(3, mode="sloppy")
-    cluster.kill("n3")
-    cluster.run_for(0.1)
+    cluster = without_n3(3)
     cluster.put("n1", "k", "v")
     cluster.hosts["n1"].storage.full = True
     cluster.start("n3")
@@ -215,16 +185,14 @@ def test_a_node_brings_no_hints_home_while_its_disk_is_full():
 
 def test_a_hint_outlives_the_record_that_had_it():
     """The copy that takes the place of a damaged one is brought to who missed the key."""
-    cluster = VirtualCluster(3, mode="sloppy")
-    cluster.kill("n3")
-    cluster.run_for(0.1)
+    cluster = without_n3(3)
     cluster.put("n1", "k", "v")
-    cluster.hosts["n1"].storage.corrupt(cluster.ring.partition_of(b"k"), b"k")
+    damage(cluster, "n1", "k")
     cluster.put("n1", "k", "w")
     cluster.tap = lambda sender, _, message: sender == "n1" or not isinstance(message, HandoffPut)
     cluster.start("n3")
     assert cluster.run_until(lambda: cluster.node("n1").parts.handoff.count == 0, 20)
-    assert values(cluster.copies("k")["n3"]) == ["w"]
+    assert values_in(cluster.copies("k")["n3"]) == ["w"]
 
 
 def test_a_deleted_key_stays_deleted_when_a_node_that_slept_through_it_returns():
@@ -236,7 +204,7 @@ def test_a_deleted_key_stays_deleted_when_a_node_that_slept_through_it_returns()
     cluster.start("n3")
     assert cluster.run_until(lambda: hints(cluster) == 0, 10)
     for name in cluster.hosts:
-        assert read(cluster, name, "k", r=3) == []
+        assert values(cluster.get(name, "k", r=3)) == []
 
 
 def test_a_read_in_vain_tells_a_stand_in_without_the_key_from_a_silent_replica():
@@ -246,7 +214,7 @@ def test_a_read_in_vain_tells_a_stand_in_without_the_key_from_a_silent_replica()
     cluster.isolate(["n1", "n4"])
     cluster.run_for(8)
     reply = cluster.get("n1", key)
-    assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+    assert failure_of(reply) == FailureKind.UNAVAILABLE
     assert "1 of R=2 replicas can answer" in reply.message  # n1, whether or not it was waited for
     assert "n4 stands in for n" in reply.message
     assert "that it has no copy does not mean that the key is missing" in reply.message
@@ -258,7 +226,7 @@ def test_a_refusal_names_every_owner_that_is_away_and_who_stands_in():
     cluster.isolate(["n4"])
     cluster.run_for(8)
     for reply in (cluster.put("n4", key, "v"), cluster.get("n4", key)):
-        assert isinstance(reply, Failed) and reply.kind == FailureKind.UNAVAILABLE
+        assert failure_of(reply) == FailureKind.UNAVAILABLE
         said, _, rest = reply.message.partition(" (not ")
         away, _, rest = rest.partition(") ")
         assert said == "0 of 3 replicas" and set(away.split(", ")) == {"n1", "n2", "n3"}
@@ -285,7 +253,7 @@ def test_an_overwrite_supersedes_what_any_owner_in_reach_holds_whoever_coordinat
         for name in stopped:
             cluster.start(name)
         assert cluster.run_until(lambda: hints(cluster) == 0, 10)
-        assert read(cluster, "n1", key, r=3) == ([] if value is None else [value])
+        assert values(cluster.get("n1", key, r=3)) == ([] if value is None else [value])
 
 
 def test_an_owner_that_slept_waits_for_the_other_before_it_says_that_it_has_overwritten():
@@ -299,4 +267,4 @@ def test_an_owner_that_slept_waits_for_the_other_before_it_says_that_it_has_over
     cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=0.1)  # the stand-in answers first
     done = cluster.put("n1", key, "third")
     assert isinstance(done, PutDone) and done.siblings == 1
-    assert read(cluster, "n2", key, r=2) == ["third"]
+    assert values(cluster.get("n2", key, r=2)) == ["third"]

@@ -5,6 +5,7 @@ from kvctl_node.causality.siblings import decode_object
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.protocol.client_messages import PutDone
 from tests.scenarios.answers import values
+from tests.scenarios.repair.repairing import events
 
 CLOCK_ENTRIES = 10
 
@@ -29,10 +30,6 @@ def put_by_many_actors(cluster, key, count, primaries):
         cluster.run_for(0.1)
 
 
-def truncations(cluster):
-    return [fields for _, kind, fields in cluster.events if kind == "clock_truncated"]
-
-
 def entries(cluster, key, node):
     return len(decode_object(cluster.copies(key)[node]).context.vector)
 
@@ -44,14 +41,13 @@ def test_a_clock_is_not_shortened_while_a_hint_may_hold_what_only_it_covers():
     cluster.kill(away)
     cluster.run_for(6)
     cluster.put(primaries[0], "k", "old")
-    for name in cluster.hosts:
-        if name != away:
-            cluster.node(name).parts.handoff.hold(True)
+    for name in cluster.running():
+        cluster.node(name).parts.handoff.hold(True)
     cluster.start(away)
     cluster.run_for(6)
     cluster.put(primaries[0], "k", None, w=3)
     put_by_many_actors(cluster, "k", 2 * CLOCK_ENTRIES, primaries[:1])
-    assert not truncations(cluster)
+    assert not events(cluster, "clock_truncated")
     for name in cluster.hosts:
         cluster.node(name).parts.handoff.hold(False)
     cluster.run_for(10)
@@ -59,7 +55,7 @@ def test_a_clock_is_not_shortened_while_a_hint_may_hold_what_only_it_covers():
     for name in primaries:
         assert values(cluster.get(name, "k", r=3)) == [f"new{2 * CLOCK_ENTRIES - 1}"]
     put_by_many_actors(cluster, "k", 3, primaries[:1])
-    assert all(not fields["forced"] for fields in truncations(cluster))
+    assert all(not fields["forced"] for fields in events(cluster, "clock_truncated"))
     assert min(entries(cluster, "k", name) for name in primaries) <= CLOCK_ENTRIES
 
 
@@ -71,5 +67,5 @@ def test_at_the_hard_cap_a_clock_is_shortened_whoever_is_away():
         node = cluster.node("n1")
         node.identity.disown_actors(node.parts.replica.storage, above=0)
         cluster.put("n1", "k", f"v{number}")
-    assert [fields["forced"] for fields in truncations(cluster)] == [True]
+    assert [fields["forced"] for fields in events(cluster, "clock_truncated")] == [True]
     assert values(cluster.get("n1", "k")) == [f"v{4 * CLOCK_ENTRIES + 1}"]

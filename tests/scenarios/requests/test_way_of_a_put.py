@@ -19,6 +19,7 @@ from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import Record
 from kvctl_node.storage.engine import SqliteStorageEngine
+from tests.scenarios.repair.repairing import agree_on
 
 PACKAGE = Path(kvctl_node.__file__).parent
 STORY = kvctl_node.__doc__ or ""
@@ -57,8 +58,7 @@ def test_each_story_is_told_in_forty_lines() -> None:
         assert len(story.strip().splitlines()) <= 40
 
 
-def test_a_put_enters_the_files_of_its_story(tmp_path: Path) -> None:
-    cluster = VirtualCluster(3)
+def test_a_put_enters_the_files_of_its_story(cluster: VirtualCluster, tmp_path: Path) -> None:
     cluster.run_for(1)
     with entered() as files:
         cluster.put("n1", "key", "value")
@@ -72,8 +72,7 @@ def test_a_put_enters_the_files_of_its_story(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_lost_disk_enters_the_files_of_its_story() -> None:
-    cluster = VirtualCluster(3)
+def test_a_lost_disk_enters_the_files_of_its_story(cluster: VirtualCluster) -> None:
     for number in range(20):
         cluster.put("n1", f"k{number}", "v", w=3)
     image = cluster.hosts["n3"].storage.image()
@@ -86,4 +85,4 @@ def test_a_lost_disk_enters_the_files_of_its_story() -> None:
         assert replica.unproven
         assert cluster.run_until(lambda: not replica.unproven, 30)
     assert {name for name in numbered(OF_A_DISK) if not name.startswith("storage/")} <= files
-    assert len(set(cluster.copies("k0").values())) == 1
+    assert agree_on(cluster, "k0")

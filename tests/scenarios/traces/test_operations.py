@@ -3,24 +3,14 @@
 import pytest
 
 from kvctl.lab.virtual_cluster import VirtualCluster
-from kvctl_node.protocol.client_messages import (
-    AdminDone,
-    ClientAdmin,
-    Failed,
-    GetDone,
-    PutDone,
-    PutKind,
-)
+from kvctl_node.protocol.client_messages import ClientAdmin, Failed, GetDone, PutDone, PutKind
 from kvctl_node.requests.traces.observer import LEASE_S
 from kvctl_node.requests.traces.operations import BURST_MAX, KEPT_MAX
+from tests.scenarios.repair.repairing import admin, restart
 
 
 def ask(cluster, via, **arguments):
-    number = 7_000_000 + len(cluster.replies)
-    cluster.send(via, ClientAdmin(number, "operations", arguments))
-    reply = cluster.answer(number)
-    assert isinstance(reply, AdminDone), reply
-    return reply.result
+    return admin(cluster, via, "operations", **arguments)
 
 
 def watch_all(cluster):
@@ -50,8 +40,7 @@ def test_the_node_that_coordinates_tells_who_was_asked_and_who_answered():
         assert 0 < row["took_ms"] < 20
 
 
-def test_every_outcome_has_a_word():
-    cluster = VirtualCluster(3)
+def test_every_outcome_has_a_word(cluster):
     watch_all(cluster)
     cluster.put("n1", "there", "v")
     cluster.get("n1", "there")
@@ -74,8 +63,7 @@ def test_every_outcome_has_a_word():
     ]
 
 
-def test_a_get_of_a_listing_is_no_operation_and_tells_when_the_versions_were_written():
-    cluster = VirtualCluster(3)
+def test_a_get_of_a_listing_is_no_operation_and_tells_when_the_versions_were_written(cluster):
     written_ms = []
     for value in ("red", "blue"):
         written_ms.append(cluster.now.wall_ms)
@@ -115,8 +103,7 @@ def test_a_failure_is_told_by_its_kind_and_with_the_owners_that_were_away():
     assert (sorted(row["asked"]), row["missing"], row["answered"]) == (["n1", "n3"], ["n2"], [])
 
 
-def test_nobody_watches_by_default_and_the_lease_runs_out_by_itself():
-    cluster = VirtualCluster(3)
+def test_nobody_watches_by_default_and_the_lease_runs_out_by_itself(cluster):
     node = cluster.node("n1")
     cluster.put("n1", "before", "v")
     assert not node.observer.watched
@@ -131,8 +118,7 @@ def test_nobody_watches_by_default_and_the_lease_runs_out_by_itself():
     assert ask(cluster, "n1")["operations"] == []
 
 
-def test_a_watcher_is_told_each_operation_once_over_leases_and_lives():
-    cluster = VirtualCluster(3)
+def test_a_watcher_is_told_each_operation_once_over_leases_and_lives(cluster):
     ask(cluster, "n1")
     cluster.put("n1", "a", "v")
     first = ask(cluster, "n1")
@@ -143,8 +129,7 @@ def test_a_watcher_is_told_each_operation_once_over_leases_and_lives():
     cluster.put("n1", "b", "v")
     second = ask(cluster, "n1", after=first["last"])
     assert [row["key"] for row in second["operations"]] == ["b"]
-    cluster.kill("n1")
-    cluster.start("n1")
+    restart(cluster, "n1")
     assert cluster.run_until(lambda: cluster.reaches("n1", "n2"))
     ask(cluster, "n1", after=second["last"])
     cluster.put("n1", "c", "v")
@@ -164,9 +149,8 @@ def test_a_flood_is_sampled_and_what_went_wrong_is_not_crowded_out():
     told = ask(cluster, "n1")
     assert told["answered"] == len(requests) + 1
     assert BURST_MAX <= len(told["operations"]) <= BURST_MAX + 8
-    assert {"refused": "wrong context"}.items() <= {
-        row["key"]: row["outcome"] for row in told["operations"]
-    }.items()
+    outcomes = {row["key"]: row["outcome"] for row in told["operations"]}
+    assert outcomes["refused"] == "wrong context"
     cluster.run_for(2.0)
     ask(cluster, "n1")
     cluster.run_for(2.5)
@@ -175,16 +159,14 @@ def test_a_flood_is_sampled_and_what_went_wrong_is_not_crowded_out():
     assert [row["key"] for row in rows] == ["later"], "time makes room again"
 
 
-def test_a_number_that_is_none_is_refused():
-    cluster = VirtualCluster(3)
+def test_a_number_that_is_none_is_refused(cluster):
     cluster.send("n1", ClientAdmin(1, "operations", {"after": "x"}))
     reply = cluster.answer(1)
     assert isinstance(reply, Failed) and "after" in reply.message
 
 
 @pytest.mark.parametrize("length", [1, 1024])
-def test_a_long_key_is_told_by_its_beginning_with_its_own_partition(length):
-    cluster = VirtualCluster(3)
+def test_a_long_key_is_told_by_its_beginning_with_its_own_partition(cluster, length):
     ask(cluster, "n1")
     cluster.put("n1", "x" * length, "v")
     (row,) = ask(cluster, "n1")["operations"]

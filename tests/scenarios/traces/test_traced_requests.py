@@ -10,8 +10,6 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTrace
 from kvctl.cli.commands.data.request_trace import SILENT, spans_from
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.protocol.client_messages import (
-    AdminDone,
-    ClientAdmin,
     ClientGet,
     ClientPut,
     Failed,
@@ -23,6 +21,8 @@ from kvctl_node.protocol.otlp import Span, SpanKind, trace_line
 from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.trace_messages import TRACE, TRACED, TraceAnswer, request_span
 from kvctl_node.requests.traces.observer import LEASE_S
+from tests.scenarios.frames import ask
+from tests.scenarios.repair.repairing import losing, outsider_of
 
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
 
@@ -32,14 +32,7 @@ class TracedCluster(VirtualCluster):
 
     def told(self) -> dict[str, TraceAnswer]:
         """What each node answers; from then on it notes what is traced."""
-        answers = {}
-        for name in self.running():
-            number = next(self._ids)
-            self.send(name, ClientAdmin(number, TRACE.name))
-            reply = self.answer(number)
-            assert isinstance(reply, AdminDone)
-            answers[name] = TRACE.read_answer(reply.result)
-        return answers
+        return {name: self.command(name, TRACE) for name in self.running()}
 
     def trace(self, via: str, request: ClientPut | ClientGet) -> Span:
         """Send a request that is traced, and wait for its answer: the client's span."""
@@ -113,13 +106,12 @@ def test_a_put_has_spans_of_its_coordinator_of_each_replica_and_of_all_commits()
 
 def test_a_node_that_holds_nothing_of_the_key_forwards() -> None:
     cluster = TracedCluster(5)
-    owners = cluster.ring.owners_of(cluster.ring.partition_of(b"k"))
-    (stranger, *_) = [name for name in cluster.running() if name not in owners]
+    stranger = outsider_of(cluster, "k")
     spans = cluster.spans(cluster.trace_put(stranger, "k", "v"))
     (forwarded,), (coordinated,) = named(spans, "forward put"), named(spans, "coordinate put")
     assert (forwarded.process, coordinated.parent) == (stranger, forwarded.id)
     assert forwarded.began_ns < coordinated.began_ns < coordinated.ended_ns < forwarded.ended_ns
-    assert {span.process for span in named(spans, "commit")} == set(owners)
+    assert {span.process for span in named(spans, "commit")} == set(cluster.copies("k"))
 
 
 def test_the_only_owner_of_a_key_has_a_commit_too() -> None:
@@ -141,9 +133,7 @@ def test_an_overwrite_that_learns_of_another_write_is_stored_twice() -> None:
 
 def test_a_repair_is_linked_to_the_read_that_found_the_copy_behind() -> None:
     cluster = TracedCluster(3)
-    cluster.tap = lambda _, receiver, message: (
-        not (receiver == "n3" and isinstance(message, ReplicaPut))
-    )
+    cluster.tap = losing("n3", ReplicaPut)
     cluster.put("n1", "k", "v")
     cluster.tap = None
     spans = cluster.spans(cluster.trace("n1", ClientGet(900, b"k", cluster.now.wall_ms + 5000)))
@@ -199,7 +189,7 @@ def test_a_request_that_is_refused_ends_with_its_refusal() -> None:
 
 def test_a_hint_is_linked_to_the_write_that_left_it() -> None:
     cluster = TracedCluster(4, mode="sloppy")
-    coordinator, *_, away = cluster.ring.owners_of(cluster.ring.partition_of(b"k"))
+    coordinator, *_, away = cluster.copies("k")
     cluster.kill(away)
     assert cluster.run_until(lambda: not cluster.reaches(coordinator, away))
     root = cluster.trace_put(coordinator, "k", "v")
@@ -273,9 +263,7 @@ def test_the_spans_of_all_nodes_make_one_trace_of_each_request() -> None:
 @pytest.mark.parametrize("blocking", [False, True])
 def test_a_repair_is_no_second_request(blocking: bool) -> None:
     cluster = SampledCluster(3)
-    cluster.tap = lambda _, receiver, message: (
-        not (receiver == "n3" and isinstance(message, ReplicaPut))
-    )
+    cluster.tap = losing("n3", ReplicaPut)
     cluster.put("n1", "k", "v")
     cluster.tap = None
     cluster.get("n1", "k", r=3 if blocking else 0, repair=int(blocking))
@@ -291,7 +279,7 @@ def test_a_repair_is_no_second_request(blocking: bool) -> None:
 
 def test_a_hint_may_come_home_much_later() -> None:
     cluster = SampledCluster(4, mode="sloppy")
-    coordinator, *_, away = cluster.ring.owners_of(cluster.ring.partition_of(b"k"))
+    coordinator, *_, away = cluster.copies("k")
     cluster.kill(away)
     assert cluster.run_until(lambda: not cluster.reaches(coordinator, away))
     cluster.put(coordinator, "k", "v")
@@ -306,10 +294,7 @@ def test_a_hint_may_come_home_much_later() -> None:
 
 def test_requests_that_share_messages_are_one_span() -> None:
     cluster = SampledCluster(3)
-    requests = [cluster.put_request(f"k{number}", "v") for number in range(20)]
-    cluster.send("n1", *requests)
-    for request in requests:
-        cluster.answer(request.id)
+    ask(cluster, *(cluster.put_request(f"k{number}", "v") for number in range(20)))
     roots = [span for trace in cluster.traces() for span in trace if not span.parent]
     assert sum(span.attributes["kvctl.requests"] for span in roots) == 20  # type: ignore[misc]
 
