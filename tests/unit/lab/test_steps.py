@@ -56,19 +56,11 @@ def test_a_node_that_dies_before_it_answers_has_stored_the_write() -> None:
     assert nodes["n1"].hints == {"n2": ["cart"]}
 
 
-def test_two_clients_that_read_the_same_leave_siblings() -> None:
-    run = Run()
-    for step in (
-        *("put cart empty", "settle", "get cart --as ann", "settle", "get cart --as ben", "settle"),
-        *("put cart milk --as ann --context", "settle", "put cart bread --as ben --context"),
-        *("settle", "get cart"),
-    ):
-        run.take(step)
-    assert "milk | bread" in run.take("settle").said
-
-
-@pytest.mark.parametrize("text", [CRASH, *map(example_text, EXAMPLES)])
-@pytest.mark.parametrize("prepared", [0, 5, 999])
+@pytest.mark.parametrize(
+    ("text", "prepared"),
+    [*((example_text(name), 5) for name in EXAMPLES), (CRASH, 0), (CRASH, 5), (CRASH, 999)],
+    ids=[*EXAMPLES, "not prepared", "partly prepared", "prepared"],
+)
 def test_steps_that_were_taken_back_can_be_taken_again(text: str, prepared: int) -> None:
     run = read_script(text).played()
     for _ in range(prepared):

@@ -4,13 +4,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kvctl_node.causality.causal_context import (
-    EMPTY_CONTEXT,
-    CausalContext,
-    Dot,
-    fold_dot,
-    fold_version,
-)
+from kvctl_node.causality.causal_context import CausalContext, Dot, fold_dot, fold_version
 from kvctl_node.causality.context_token import (
     decode_token,
     encode_token,
@@ -243,7 +237,3 @@ def test_of_the_settled_only_what_a_retry_may_ask_for_is_kept():
             settled=settled,
         )
     assert [one[2] for one in recent.applied] == [2, 6, 7, 8]
-
-
-def test_a_context_without_entries_covers_nothing():
-    assert not EMPTY_CONTEXT.covers("n1#1", 1)

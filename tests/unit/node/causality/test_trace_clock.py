@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kvctl.lab.virtual_cluster import VirtualCluster
@@ -19,23 +19,6 @@ from kvctl_node.errors import ProtocolError
 from kvctl_node.ports.outbox import Event
 
 LONGEST_NAME = "n" + "x" * 27
-
-
-def test_every_event_counts_one_up_in_the_own_entry_and_nothing_else_does() -> None:
-    n1, n2 = TraceClock("n1"), TraceClock("n2")
-    assert n1.advance() == {"n1": 1}
-    n2.merge("n1", n1.encoded())
-    assert n2.advance() == {"n1": 1, "n2": 1}
-    n1.merge("n2", n2.encoded())
-    assert n1.advance() == {"n1": 2, "n2": 1}
-
-
-def test_an_event_is_known_through_a_node_that_tells_nothing_itself() -> None:
-    n1, n2, n3 = TraceClock("n1"), TraceClock("n2"), TraceClock("n3")
-    n1.advance()
-    n2.merge("n1", n1.encoded())
-    n3.merge("n2", n2.encoded())
-    assert n3.advance()["n1"] == 1
 
 
 def test_the_stamp_of_an_event_does_not_change_afterwards() -> None:
@@ -79,6 +62,8 @@ def test_the_same_bytes_from_a_sender_are_not_looked_into_again(
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 3), st.booleans()), max_size=60))
+@example([(0, 1, True), (1, 0, True), (0, 0, True)])  # there and back
+@example([(0, 1, True), (1, 2, False), (2, 2, True)])  # through a node that tells nothing itself
 def test_a_clock_knows_exactly_the_events_that_came_before(
     steps: list[tuple[int, int, bool]],
 ) -> None:

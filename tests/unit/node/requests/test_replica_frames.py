@@ -5,9 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvctl.lab.virtual_cluster import VirtualCluster
-from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.siblings import EMPTY_OBJECT, digest_of, encode_object, put_version
-from kvctl_node.core.node import Node
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.peer_messages import (
     PeerFrame,
@@ -34,9 +32,7 @@ def content_of(value: bytes, counter: int = 1) -> bytes:
     """An object with one version, the counter-th of n2's."""
     stored = EMPTY_OBJECT
     for _ in range(counter):
-        stored, _ = put_version(
-            stored, value, actor="n2#1", seen=stored.context or EMPTY_CONTEXT, stamp_ms=1
-        )
+        stored, _ = put_version(stored, value, actor="n2#1", seen=stored.context, stamp_ms=1)
     return encode_object(stored)
 
 
@@ -50,10 +46,15 @@ def get(cluster: VirtualCluster, number: int, key: bytes, known: bytes = b"") ->
 
 def answers(cluster: VirtualCluster, *messages: PeerMessage) -> list[PeerMessage]:
     """What n1 answers to a frame of n2."""
-    node: Node = cluster.node("n1")
+    node = cluster.node("n1")
     node.outbox.clear()
     node.on_peer_frame(PeerFrame("n2", node.ring_epoch, list(messages)), cluster.now)
     return node.outbox.to_peers.get("n2", [])
+
+
+def held(cluster: VirtualCluster, key: bytes) -> bytes | None:
+    """What n1 has of a key."""
+    return cluster.copies(key.decode())["n1"]
 
 
 def test_a_bad_message_is_dropped_and_those_around_it_are_handled(cluster: VirtualCluster) -> None:
@@ -70,11 +71,7 @@ def test_a_bad_message_is_dropped_and_those_around_it_are_handled(cluster: Virtu
     assert told == [ReplicaPutAck(1), ReplicaPutAck(4), ReplicaSame(5)]
     assert node.refused_messages == 2
     assert [event.kind for event in node.outbox.events].count("message_refused") == 2
-    held = {
-        key: node.parts.replica.readable(node.parts.ring.map.partition_of(key), key)
-        for key in (b"a", b"b", b"c", b"d")
-    }
-    assert {key for key, record in held.items() if record is not None} == {b"a", b"d"}
+    assert [held(cluster, key) for key in (b"a", b"b", b"c", b"d")] == [good, None, None, good]
 
 
 def test_messages_of_one_frame_are_handled_in_their_order(cluster: VirtualCluster) -> None:
@@ -109,20 +106,20 @@ def test_what_is_past_its_deadline_is_left_and_the_rest_is_done(cluster: Virtual
     assert [type(message) for message in told] == [ReplicaRefused, ReplicaPutAck, ReplicaSame]
     assert told[1:] == [ReplicaPutAck(2), ReplicaSame(4)]
     assert node.parts.replica_service.stale_requests == 2
-    assert node.parts.replica.readable(node.parts.ring.map.partition_of(b"late"), b"late") is None
+    assert held(cluster, b"late") is None
 
 
 def test_several_gets_in_one_message_are_answered_as_one_but_for_those_that_differ(
     cluster: VirtualCluster,
 ) -> None:
-    held = content_of(b"v")
-    answers(cluster, put(cluster, 1, b"a", held), put(cluster, 2, b"b", held))
-    digest = digest_of(held)
+    content = content_of(b"v")
+    answers(cluster, put(cluster, 1, b"a", content), put(cluster, 2, b"b", content))
+    digest = digest_of(content)
     asked = [(b"a", digest), (b"b", b"another digest"), (b"none", digest)]
     deadline_ms = cluster.now.wall_ms + 1000
     assert answers(cluster, ReplicaGets(3, asked[:1], deadline_ms)) == [ReplicaSame(3)]
     assert answers(cluster, ReplicaGets(4, asked, deadline_ms)) == [
-        ReplicaGetReply(4, ReplicaState.DIFFERENT, held, b"", 1),
+        ReplicaGetReply(4, ReplicaState.DIFFERENT, content, b"", 1),
         ReplicaGetReply(4, ReplicaState.ABSENT, index=2),
         ReplicaSame(4, [1, 2]),
     ]
@@ -138,7 +135,7 @@ def test_several_gets_past_their_deadline_are_all_counted(cluster: VirtualCluste
 def test_several_puts_in_one_message_are_stored_in_their_order_and_acknowledged_as_one(
     cluster: VirtualCluster,
 ) -> None:
-    node, first, second = cluster.node("n1"), content_of(b"v"), content_of(b"w", counter=2)
+    first, second = content_of(b"v"), content_of(b"w", counter=2)
     puts = [
         (b"k", first, b"", b"", 0),
         (b"other", first, b"", b"", 0),
@@ -146,10 +143,7 @@ def test_several_puts_in_one_message_are_stored_in_their_order_and_acknowledged_
     ]
     message = ReplicaPuts(1, puts, cluster.now.wall_ms + 1000)
     assert answers(cluster, message) == [ReplicaPutAck(1)]
-    for key, content in ((b"k", second), (b"other", first)):
-        record = node.parts.replica.readable(node.parts.ring.map.partition_of(key), key)
-        assert record is not None
-        assert record.content == content
+    assert (held(cluster, b"k"), held(cluster, b"other")) == (second, first)
 
 
 def test_of_several_puts_those_that_met_another_copy_are_reported(cluster: VirtualCluster) -> None:
@@ -182,10 +176,6 @@ def test_several_puts_are_refused_together(
     (late,) = answers(cluster, ReplicaPuts(1, [put_a, put_a], over_ms))
     monkeypatch.setattr(node.parts.replica.storage, "accepts_writes", lambda: False)
     (full,) = answers(cluster, ReplicaPuts(2, [put_a, put_a], over_ms + 1000))
-    for told, number, kind in (
-        (late, 1, FailureKind.UNAVAILABLE),
-        (full, 2, FailureKind.OVERLOADED),
-    ):
-        assert isinstance(told, ReplicaRefused)
-        assert (told.id, told.kind) == (number, kind)
-    assert node.parts.replica.readable(node.parts.ring.map.partition_of(b"a"), b"a") is None
+    assert (type(late), late.id, late.kind) == (ReplicaRefused, 1, FailureKind.UNAVAILABLE)
+    assert (type(full), full.id, full.kind) == (ReplicaRefused, 2, FailureKind.OVERLOADED)
+    assert held(cluster, b"a") is None

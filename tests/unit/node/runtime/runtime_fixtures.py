@@ -10,41 +10,32 @@ from typing import Any
 import msgspec
 import zmq
 
-from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig, TimingConfig
+from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Instant
-from kvctl_node.ports.interfaces import Clock
 from kvctl_node.ports.outbox import Event, Outbox
 from kvctl_node.protocol.client_messages import ClientReply, ClientRequest, QuorumSet
 from kvctl_node.protocol.codec import decode_each_reply, encode_requests
 from kvctl_node.protocol.link_fault import LinkFault, decode_faults
 from kvctl_node.protocol.peer_messages import PeerFrame
 from kvctl_node.requests.traces.observer import Observer
-from kvctl_node.runtime.machine import SystemClock
 from kvctl_node.runtime.security import CurveKey, create_keys, key_path, load_key
-from kvctl_node.runtime.sockets.zmq_transport import ZmqTransport
 from tests.ports import free_ports
 
 DEADLINE_S = 60.0
 
 
 def make_config(names: tuple[str, ...], limits: LimitsConfig | None = None) -> ClusterConfig:
-    ports = free_ports(3 * len(names))
+    ports = iter(free_ports(3 * len(names)))
     specs = tuple(
-        NodeSpec(
-            name,
-            client_port=ports[3 * place],
-            peer_port=ports[3 * place + 1],
-            event_port=ports[3 * place + 2],
-        )
-        for place, name in enumerate(names)
+        NodeSpec(name, client_port=next(ports), peer_port=next(ports), event_port=next(ports))
+        for name in names
     )
     return ClusterConfig(
         nodes=specs,
         quorum=QuorumConfig(n=1, r=1, w=1),
         limits=limits or LimitsConfig(),
-        timing=TimingConfig(),
         cluster_id="c" * 32,
         name="test",
     )
@@ -88,6 +79,13 @@ class Client:
         except zmq.Again:
             return None
 
+    def has_met(self, events: int) -> bool:
+        """Whether one of these happened to its connection since this was last asked."""
+        while self.monitor.poll(0):
+            if int.from_bytes(self.monitor.recv_multipart()[0][:2], "little") & events:
+                return True
+        return False
+
     def close(self) -> None:
         self.socket.disable_monitor()
         self.context.destroy(linger=0)
@@ -102,15 +100,15 @@ def client_of(config: ClusterConfig, keys: Path, node: str, key: CurveKey | None
 
 
 class FakeTimers:
-    """Counts how often they are looked at; has nothing to do but what a test says."""
+    """They have nothing to do but what a test says."""
 
-    def __init__(self) -> None:
-        self.ticks = 0
+    def __init__(self, trace: list[str]) -> None:
+        self.trace = trace
         self.wanted = False
         self.look_s = 0.0
 
     def on_tick(self, now: Instant, *, woken: bool) -> bool:
-        self.ticks += 1
+        self.trace.append("timers")
         looked, self.wanted = woken or self.wanted, False
         return looked
 
@@ -118,9 +116,10 @@ class FakeTimers:
 class EchoNode:
     """Answers every client request, remembers everything else."""
 
-    def __init__(self) -> None:
+    def __init__(self, trace: list[str]) -> None:
+        self.trace = trace
         self.outbox = Outbox()
-        self.timers = FakeTimers()
+        self.timers = FakeTimers(trace)
         self.observer = Observer("n1", self.outbox, ClusterClock(skew_ms=1000))
         self.frames: list[PeerFrame] = []
         self.requests: list[ClientRequest] = []
@@ -131,14 +130,17 @@ class EchoNode:
         self.outbox.record("started")
 
     def on_link(self, peer: str, connected: bool, now: Instant) -> None:
+        self.trace.append("link")
         self.links.append((peer, connected))
 
     def on_peer_frame(self, frame: PeerFrame, now: Instant) -> None:
+        self.trace.append("peer frame")
         self.frames.append(frame)
 
     def on_client_requests(
         self, client: bytes, requests: list[ClientRequest], now: Instant
     ) -> None:
+        self.trace.append("requests")
         self.requests.extend(requests)
         for request in requests:
             self.outbox.reply(client, QuorumSet(request.id))
@@ -193,12 +195,6 @@ class Journal:
     def write(self, events: list[Event], now: Instant) -> None:
         self.trace.append("events")
         self.kinds.extend(event.kind for event in events)
-
-
-def open_transport(
-    config: ClusterConfig, keys: Path, name: str, clock: Clock | None = None
-) -> ZmqTransport:
-    return ZmqTransport(config, name, keys, clock or SystemClock())
 
 
 def parse_fault(document: dict[str, Any]) -> LinkFault:

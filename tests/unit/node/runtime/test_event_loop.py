@@ -18,13 +18,7 @@ from kvctl_node.protocol.status import NodeSnapshot, TransportSnapshot
 from kvctl_node.runtime import event_loop
 from kvctl_node.runtime.event_loop import WAIT_MAX_S, EventLoop
 from kvctl_node.runtime.stop_signal import StopSignal
-from tests.unit.node.runtime.runtime_fixtures import (
-    EchoNode,
-    FakeStorage,
-    FakeTimers,
-    Journal,
-    StandingClock,
-)
+from tests.unit.node.runtime.runtime_fixtures import EchoNode, FakeStorage, Journal, StandingClock
 
 FRAME = PeerFrame("n2", 1, [])
 
@@ -67,35 +61,6 @@ class FakeTransport:
         return TransportSnapshot()
 
 
-class TracingTimers(FakeTimers):
-    def __init__(self, trace: list[str]) -> None:
-        super().__init__()
-        self.trace = trace
-
-    def on_tick(self, now: Instant, *, woken: bool) -> bool:
-        self.trace.append("timers")
-        return super().on_tick(now, woken=woken)
-
-
-class TracingNode(EchoNode):
-    def __init__(self, trace: list[str]) -> None:
-        super().__init__()
-        self.trace = trace
-        self.timers = TracingTimers(trace)
-
-    def on_link(self, peer: str, connected: bool, now: Instant) -> None:
-        self.trace.append("link")
-
-    def on_peer_frame(self, frame: PeerFrame, now: Instant) -> None:
-        self.trace.append("peer frame")
-
-    def on_client_requests(
-        self, client: bytes, requests: list[ClientRequest], now: Instant
-    ) -> None:
-        self.trace.append("requests")
-        super().on_client_requests(client, requests, now)
-
-
 class SteppingClock:
     def __init__(self, seconds: Iterator[float]) -> None:
         self.seconds = seconds
@@ -109,7 +74,7 @@ class Rig:
 
     def __init__(self, clock: Clock | None = None) -> None:
         self.trace: list[str] = []
-        self.node = TracingNode(self.trace)
+        self.node = EchoNode(self.trace)
         self.storage = FakeStorage(self.trace)
         self.transport = FakeTransport(self.trace)
         self.journal = Journal(self.trace)

@@ -7,6 +7,8 @@ import os
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -146,37 +148,24 @@ def test_a_system_that_lacks_something_is_left_alone(
     monkeypatch: pytest.MonkeyPatch,
     error: Exception,
 ) -> None:
-    asked = 0
-
-    def fail() -> None:
-        nonlocal asked
-        asked += 1
-        raise error
-
+    fail = Mock(side_effect=error)
     monkeypatch.setattr(huge_pages, "_Memory", fail)
     pages = HugePages(settings=settings)
     for _ in range(3):
         touch(memory)
         turn_until_walked(pages)
         memory.madvise(mmap.MADV_DONTNEED)
-    assert (pages.bytes, asked) == (0, 1)
+    assert (pages.bytes, fail.call_count) == (0, 1)
 
 
 def test_no_more_than_one_span_is_looked_at_in_a_turn(
     memory: mmap.mmap, settings: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    looked = 0
-
-    class Refusing:
-        def share_in_use(self, address: int) -> float:
-            nonlocal looked
-            looked += 1
-            return 0.0
-
-    monkeypatch.setattr(huge_pages, "_Memory", Refusing)
+    look = Mock(return_value=0.0)
+    monkeypatch.setattr(huge_pages, "_Memory", lambda: SimpleNamespace(share_in_use=look))
     pages = HugePages(settings=settings)
     touch(memory)
     for turn in range(1, LOOK_EVERY + SPANS):
         pages.after_turn()
-        assert looked <= max(0, turn - LOOK_EVERY)
-    assert looked == SPANS - 1
+        assert look.call_count <= max(0, turn - LOOK_EVERY)
+    assert look.call_count == SPANS - 1

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -41,14 +42,11 @@ def later(directory: Path) -> None:
 
 def doubt(directory: Path, *, commits: bool = True) -> str:
     """One start of a node on the directory, and a clean stop."""
-    engine = open_engine(directory)
-    try:
+    with closing(open_engine(directory)) as engine:
         if commits:
             engine.set_metadata("generation", os.urandom(4))
             engine.commit()
         return engine.disk_doubt
-    finally:
-        engine.close()
 
 
 def killed(directory: Path, *, checkpointed: bool = False) -> Path:

@@ -7,8 +7,8 @@ import shutil
 import signal
 import sqlite3
 import tracemalloc
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from itertools import product
 from pathlib import Path
 from zlib import crc32
@@ -62,10 +62,16 @@ def open_engine(home: Path) -> SqliteStorageEngine:
     return SqliteStorageEngine.open(home, StorageConfig(), partitions=PARTITIONS)
 
 
+@contextmanager
+def changing(path: Path) -> Iterator[sqlite3.Connection]:
+    """A database whose changes are committed, and which is closed, at the end."""
+    with closing(sqlite3.connect(path)) as database, database:
+        yield database
+
+
 def held(home: Path) -> Held:
     """What a node holds for itself and for others."""
-    engine = open_engine(home)
-    try:
+    with closing(open_engine(home)) as engine:
         engine.commit()
         engine.check_invariants()
         page = engine.scan(Position(0, b""), PARTITIONS, limit=1000, bytes_max=1 << 30)
@@ -78,8 +84,6 @@ def held(home: Path) -> Held:
                 assert place.number in [one.number for one in records[place.key].hints]
             hinted[queue.target] = {place.key for place in places}
         return records, hinted
-    finally:
-        engine.close()
 
 
 @pytest.mark.parametrize("data_format", [4, 5])
@@ -112,14 +116,13 @@ def test_every_value_sibling_tombstone_and_hint_is_there(data_format: int, nodes
 def hints_of(home: Path) -> dict[str, set[bytes]]:
     """Target → keys, as data formats 4 and 5 kept them: in a table, and then in the log."""
     hinted: dict[str, set[bytes]] = {}
-    with sqlite3.connect(home / "data.sqlite") as database:
+    with closing(sqlite3.connect(home / "data.sqlite")) as database:
         for target, key in database.execute("SELECT target, key FROM hints"):
             hinted.setdefault(target, set()).add(key)
         for (batch,) in database.execute("SELECT batch FROM log ORDER BY sequence"):
             for target, key, hint in msgspec.msgpack.decode(batch)[1]:
                 change = set.discard if hint is None else set.add
                 change(hinted.setdefault(target, set()), key)
-    database.close()
     return {target: keys for target, keys in hinted.items() if keys}
 
 
@@ -167,12 +170,11 @@ def doubt(home: Path) -> str:
 def test_a_disk_is_doubted_if_it_is_a_copy_or_if_its_log_is_damaged(nodes: Path) -> None:
     moved, copied, damaged = (nodes / name for name in ("n1", "n2", "n4"))
     began = str((moved / "disk.mark").stat().st_ctime_ns).encode()
-    with sqlite3.connect(moved / "data.sqlite") as database:
+    with changing(moved / "data.sqlite") as database:
         row = (began, checksum_of("disk_mark", began))
         database.execute(
             "UPDATE metadata SET (value, checksum) = (?, ?) WHERE name = 'disk_mark'", row
         )
-    database.close()
     log = damaged / "data.sqlite-wal"
     frames = bytearray(log.read_bytes())
     frames[len(frames) // 2] ^= 1
@@ -195,7 +197,7 @@ def test_a_look_at_the_mark_is_not_taken_for_a_write_of_the_node(nodes: Path) ->
 def damage(home: Path, key: bytes) -> None:
     """Flip a bit of the record of a key, in each table that has one."""
     for path in (home / "sstables").iterdir():
-        with sqlite3.connect(path) as table:
+        with changing(path) as table:
             blocks = table.execute("SELECT first, header, records FROM blocks").fetchall()
             for first, header, records in blocks:
                 _, places, ends, _ = msgspec.msgpack.decode(header)
@@ -204,56 +206,48 @@ def damage(home: Path, key: bytes) -> None:
                     at = ends[keys.index(key)] - 1
                     flipped = records[:at] + bytes([records[at] ^ 1]) + records[at + 1 :]
                     table.execute("UPDATE blocks SET records = ? WHERE first = ?", (flipped, first))
-        table.close()
 
 
 @pytest.mark.parametrize("data_format", [4, 5])
 def test_the_filter_of_a_table_that_was_never_finished_is_in_nobodys_way(nodes: Path) -> None:
     """Earlier versions wrote it before the table counted, and could end in between."""
-    with sqlite3.connect(nodes / "n1" / "data.sqlite") as database:
+    with changing(nodes / "n1" / "data.sqlite") as database:
         (last,) = database.execute("SELECT max(table_id) FROM manifest").fetchone()
         rows = [(last + number, chunk, b"x") for number in (1, 2) for chunk in (0, 1)]
         database.executemany("INSERT INTO bloom VALUES (?, ?, ?)", rows)
-    database.close()
     upgrade(nodes / "n1")
     assert held(nodes / "n1")[0]
 
 
+def unreadable_after(harm: Callable[[], object], home: Path) -> set[bytes]:
+    """The keys that cannot be read after an upgrade. All others are as without the harm."""
+    whole = shutil.copytree(home, home.with_name("whole"))
+    upgrade(whole)
+    harm()
+    upgrade(home)
+    unreadable = set()
+    with closing(open_engine(home)) as engine:
+        for key, record in held(whole)[0].items():
+            try:
+                assert engine.get(partition_of(key, PARTITIONS), key) == record
+            except CorruptRecordError:
+                unreadable.add(key)
+    return unreadable
+
+
 def test_a_damaged_record_stays_damaged_and_takes_no_other_with_it(nodes: Path) -> None:
     home, lost = nodes / "n4", b"product:01"  # in a table, and not overwritten since
-    whole = shutil.copytree(home, nodes / "whole")
-    upgrade(whole)
-    records, _ = held(whole)
-    damage(home, lost)
-    upgrade(home)
-    engine = open_engine(home)
-    with pytest.raises(CorruptRecordError):
-        engine.get(partition_of(lost, PARTITIONS), lost)
-    for key in records.keys() - {lost}:
-        assert engine.get(partition_of(key, PARTITIONS), key) == records[key]
-    engine.close()
+    assert unreadable_after(lambda: damage(home, lost), home) == {lost}
 
 
 def test_a_page_that_cannot_be_read_takes_no_records_of_other_pages_with_it(nodes: Path) -> None:
     home = nodes / "n2"
-    whole = shutil.copytree(home, nodes / "whole")
-    upgrade(whole)
-    records, _ = held(whole)
     path = min((home / "sstables").iterdir())
     content = bytearray(path.read_bytes())
     at = content.index(b"article") // PAGE_BYTES * PAGE_BYTES
     page = bytes(content[at : at + PAGE_BYTES])
     content[at : at + PAGE_BYTES] = bytes(PAGE_BYTES)
-    path.write_bytes(content)
-    upgrade(home)
-    engine = open_engine(home)
-    unreadable = set()
-    for key, record in records.items():
-        try:
-            assert engine.get(partition_of(key, PARTITIONS), key) == record
-        except CorruptRecordError:
-            unreadable.add(key)
-    engine.close()
+    unreadable = unreadable_after(lambda: path.write_bytes(content), home)
     assert unreadable
     assert [key for key in unreadable if key not in page] == []
 
@@ -265,13 +259,12 @@ def test_hints_are_not_in_memory_all_at_once(nodes: Path, monkeypatch: pytest.Mo
     home, targets = nodes / "n4", ("n7", "n8")
     keys = {b"hinted-%d" % number for number in range(400)}
     content = bytes(20_000)
-    with sqlite3.connect(home / "data.sqlite") as database:
+    with changing(home / "data.sqlite") as database:
         for target, key in product(targets, keys):
             hint = OldHint(target, partition_of(key, PARTITIONS), key, content, b"", b"", 1, True)
             data = msgspec.msgpack.encode(hint)
             row = (target, key, crc32(target.encode() + key + data), data)
             database.execute("INSERT INTO hints VALUES (?, ?, ?, ?)", row)
-    database.close()
     monkeypatch.setattr(conversion, "MEMTABLE_BYTES", 500_000)
     tracemalloc.start()
     try:
@@ -292,9 +285,8 @@ def test_what_a_hint_puts_in_the_place_of_a_damaged_record_is_doubted(nodes: Pat
 
 def test_a_damaged_commit_log_is_refused_and_left_as_it_is(nodes: Path) -> None:
     home = nodes / "n1"
-    with sqlite3.connect(home / "data.sqlite") as database:
+    with changing(home / "data.sqlite") as database:
         database.execute("UPDATE log SET checksum = checksum + 1")
-    database.close()
     with pytest.raises(CorruptRecordError, match="commit log does not match its checksum"):
         upgrade(home)
     assert format_of(home) == 4

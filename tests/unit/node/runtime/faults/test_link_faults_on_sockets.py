@@ -2,35 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 
-from kvctl_node.ports.outbox import Outbox
-from kvctl_node.protocol.client_messages import ClientDescribe, QuorumSet
 from kvctl_node.protocol.peer_messages import Ping
 from kvctl_node.runtime.faults import link_delays
-from tests.unit.node.runtime.runtime_fixtures import (
-    StandingClock,
-    client_of,
-    make_config,
-    make_keys,
-    open_transport,
-    parse_fault,
-    wait_until,
-)
+from tests.unit.node.runtime.runtime_fixtures import StandingClock, parse_fault, wait_until
+from tests.unit.node.runtime.sockets.transport_rig import Cluster, ask
 
 
 class Pair:
     """n1 and n2, linked."""
 
-    def __init__(self, directory: Path) -> None:
-        self.config = make_config(("n1", "n2"))
-        self.keys = make_keys(directory, ("n1", "n2"))
+    def __init__(self, cluster: Cluster) -> None:
         self.clock = StandingClock()
-        self.n1 = open_transport(self.config, self.keys, "n1", self.clock)
-        self.n2 = open_transport(self.config, self.keys, "n2", self.clock)
+        self.served = {name: cluster.serve(name, self.clock) for name in ("n1", "n2")}
+        self.n1, self.n2 = (one.transport for one in self.served.values())
         self.heard: dict[str, list[int]] = {"n1": [], "n2": []}
         self.links: list[tuple[str, bool]] = []
         wait_until(lambda: len(self.links) == 2, self.turn)
@@ -47,22 +33,13 @@ class Pair:
                     self.heard[transport.name].append(message.sequence)
 
     def send(self, sender: str, *numbers: int) -> None:
-        outbox = Outbox()
         receiver = "n2" if sender == "n1" else "n1"
-        for number in numbers:
-            outbox.send(receiver, Ping(number, 1, 1, ""))
-        (self.n1 if sender == "n1" else self.n2).send(outbox)
-
-    def close(self) -> None:
-        self.n1.close()
-        self.n2.close()
+        self.served[sender].send(**{receiver: [Ping(number, 1, 1, "") for number in numbers]})
 
 
 @pytest.fixture
-def pair(tmp_path: Path) -> Iterator[Pair]:
-    made = Pair(tmp_path)
-    yield made
-    made.close()
+def pair(cluster: Cluster) -> Pair:
+    return Pair(cluster)
 
 
 def fault(link: tuple[str, str] = ("n1", "n2"), **options: object) -> dict[str, object]:
@@ -126,22 +103,8 @@ def test_a_cut_made_meanwhile_stops_messages_that_are_under_way(pair: Pair) -> N
     assert pair.heard["n2"] == [2]
 
 
-def test_clients_are_served_whatever_the_faults(pair: Pair) -> None:
+def test_clients_are_served_whatever_the_faults(cluster: Cluster, pair: Pair) -> None:
     pair.n1.faults.put_in_force(
         [parse_fault(fault(link, drop=True)) for link in (("n1", "n2"), ("n2", "n1"))]
     )
-    client = client_of(pair.config, pair.keys, "n1")
-    client.send([ClientDescribe(5)])
-    answers: list[object] = []
-
-    def turn() -> None:
-        outbox = Outbox()
-        for identity, requests in pair.n1.receive(2).requests:
-            for request in requests:
-                outbox.reply(identity, QuorumSet(request.id))
-        pair.n1.send(outbox)
-        answers.extend(client.replies() or [])
-
-    wait_until(lambda: bool(answers), turn)
-    assert answers == [QuorumSet(5)]
-    client.close()
+    ask(cluster.client(), pair.served["n1"], 5)

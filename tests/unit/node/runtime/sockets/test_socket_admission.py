@@ -9,26 +9,13 @@ import pytest
 import zmq
 
 from kvctl_node.errors import ConfigError
-from kvctl_node.protocol.client_messages import (
-    ClientDescribe,
-)
+from kvctl_node.protocol.client_messages import ClientDescribe
 from kvctl_node.protocol.peer_frames import encode_peer_frame
-from kvctl_node.protocol.peer_messages import (
-    PeerFrame,
-    ReplicaPutAck,
-)
-from kvctl_node.runtime.security import (
-    create_keys,
-    key_path,
-    load_key,
-    read_public_keys,
-)
+from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
+from kvctl_node.runtime.security import create_keys, key_path, load_key, read_public_keys
 from kvctl_node.runtime.sockets import authenticator
 from kvctl_node.runtime.sockets.curve_sockets import PortTakenError
-from tests.unit.node.runtime.runtime_fixtures import (
-    open_transport,
-    wait_until,
-)
+from tests.unit.node.runtime.runtime_fixtures import wait_until
 from tests.unit.node.runtime.sockets.transport_rig import Cluster, ask
 
 
@@ -37,11 +24,8 @@ def test_the_clients_key_opens_the_client_socket_and_no_other(
     cluster: Cluster, tmp_path: Path, impostor: str
 ) -> None:
     create_keys(tmp_path / "elsewhere", ["stranger"])
-    key = load_key(
-        key_path(tmp_path / "elsewhere", "stranger")
-        if impostor == "stranger"
-        else key_path(cluster.keys, impostor)
-    )
+    keys = tmp_path / "elsewhere" if impostor == "stranger" else cluster.keys
+    key = load_key(key_path(keys, impostor))
     served = cluster.serve("n1")
     intruder = cluster.client(key=key)
     intruder.send([ClientDescribe(1)])
@@ -57,15 +41,8 @@ def test_a_client_without_a_key_gets_nothing(cluster: Cluster) -> None:
     endpoint = cluster.config.node("n1").client_endpoint
     plain = cluster.connect(endpoint, None)
     plain.send([ClientDescribe(1)])
-    refused: list[int] = []
-
-    def watch() -> None:
-        while plain.monitor.poll(0):
-            event = int.from_bytes(plain.monitor.recv_multipart()[0][:2], "little")
-            if event & (zmq.EVENT_DISCONNECTED | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL):
-                refused.append(event)
-
-    wait_until(lambda: bool(refused), served.turn, watch)
+    refusal = zmq.EVENT_DISCONNECTED | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
+    wait_until(lambda: plain.has_met(refusal), served.turn)
     ask(cluster.client(), served, 2)
     assert plain.replies() is None
     assert served.node.requests == [ClientDescribe(2)]
@@ -142,13 +119,13 @@ def test_a_taken_port_is_named_together_with_the_node(cluster: Cluster) -> None:
     cluster.serve("n1")
     port = cluster.config.node("n1").peer_port
     with pytest.raises(PortTakenError, match=f"port {port} of n1 is taken"):
-        open_transport(cluster.config, cluster.keys, "n1")
+        cluster.serve("n1")
 
 
 def test_a_missing_peer_key_is_a_config_error(cluster: Cluster) -> None:
     key_path(cluster.keys, "n2").unlink()
     with pytest.raises(ConfigError, match=r"n2\.key"):
-        open_transport(cluster.config, cluster.keys, "n1")
+        cluster.serve("n1")
 
 
 def test_more_handshakes_than_a_turn_answers_wait_for_the_next_and_no_longer(

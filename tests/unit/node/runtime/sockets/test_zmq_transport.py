@@ -11,33 +11,15 @@ import pytest
 import zmq
 
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.protocol.client_messages import (
-    ClientDescribe,
-    ClientGet,
-    GetDone,
-    QuorumSet,
-)
-from kvctl_node.protocol.codec import PROTOCOL_VERSION
-from kvctl_node.protocol.peer_frames import decode_peer_frame, decode_requests, encode_peer_frame
-from kvctl_node.protocol.peer_messages import (
-    PeerFrame,
-    ReplicaGetReply,
-    ReplicaPut,
-    ReplicaPutAck,
-)
-from kvctl_node.protocol.repair_messages import (
-    HandoffAck,
-)
+from kvctl_node.protocol.client_messages import ClientDescribe, ClientGet, GetDone, QuorumSet
+from kvctl_node.protocol.codec import PROTOCOL_VERSION, encode_requests
+from kvctl_node.protocol.peer_frames import decode_peer_frame, encode_peer_frame
+from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaGetReply, ReplicaPut, ReplicaPutAck
+from kvctl_node.protocol.repair_messages import HandoffAck
 from kvctl_node.protocol.status import LinkSnapshot
-from kvctl_node.runtime.security import (
-    create_keys,
-    key_path,
-)
+from kvctl_node.runtime.security import create_keys, key_path
 from kvctl_node.runtime.sockets import traffic
-from tests.unit.node.runtime.runtime_fixtures import (
-    DEADLINE_S,
-    wait_until,
-)
+from tests.unit.node.runtime.runtime_fixtures import DEADLINE_S, wait_until
 from tests.unit.node.runtime.sockets.transport_rig import SMALL, Cluster, ask, linked
 
 # ------------------------------------------------------------------ rubbish
@@ -81,17 +63,10 @@ def test_rubbish_on_the_client_socket_is_counted_by_reason_and_the_rest_is_serve
     }
     for data in rubbish.values():
         client.socket.send(data)
-    client.socket.send_multipart([b"", decode_and_back()])
+    client.socket.send_multipart([b"", encode_requests([ClientDescribe(1)])])
     ask(client, served, 7)
     ask(cluster.client(), served, 8)
     assert served.transport.client_traffic.malformed == dict.fromkeys([*rubbish, "multipart"], 1)
-
-
-def decode_and_back() -> bytes:
-    """A good frame, which is not good behind an empty delimiter."""
-    data = VERSION + b"\x91\x92\x04\x01"
-    assert decode_requests(data) == [ClientDescribe(1)]
-    return data
 
 
 def test_a_frame_over_the_limit_closes_its_connection_and_no_other(
@@ -102,15 +77,7 @@ def test_a_frame_over_the_limit_closes_its_connection_and_no_other(
     ask(good, served, 1)
     ask(greedy, served, 2)
     greedy.socket.send(VERSION + b"x" * 4 * SMALL.message_bytes_max)
-    gone: list[int] = []
-
-    def watch() -> None:
-        while greedy.monitor.poll(0):
-            event = int.from_bytes(greedy.monitor.recv_multipart()[0][:2], "little")
-            if event == zmq.EVENT_DISCONNECTED:
-                gone.append(event)
-
-    wait_until(lambda: bool(gone), served.turn, watch)
+    wait_until(lambda: greedy.has_met(zmq.EVENT_DISCONNECTED), served.turn)
     ask(good, served, 3)
     assert ClientDescribe(3) in served.node.requests
     assert not served.transport.client_traffic.malformed
@@ -155,10 +122,7 @@ def test_a_peer_that_refuses_our_key_is_not_a_link(cluster: Cluster, tmp_path: P
 
 def test_a_link_recovers_from_another_program_on_the_peers_port(cluster: Cluster) -> None:
     n1 = cluster.serve("n1")
-    with socket.socket() as other:
-        other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        other.bind(("127.0.0.1", cluster.config.node("n2").peer_port))
-        other.listen()
+    with socket.create_server(("127.0.0.1", cluster.config.node("n2").peer_port)) as other:
         other.settimeout(DEADLINE_S)
         connection, _ = other.accept()
         connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n" * 9)
@@ -170,10 +134,7 @@ def test_a_link_recovers_from_another_program_on_the_peers_port(cluster: Cluster
 
 def test_a_handshake_that_is_cut_short_is_left_to_the_reconnection(cluster: Cluster) -> None:
     n1 = cluster.serve("n1")
-    with socket.socket() as starting:
-        starting.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        starting.bind(("127.0.0.1", cluster.config.node("n2").peer_port))
-        starting.listen()
+    with socket.create_server(("127.0.0.1", cluster.config.node("n2").peer_port)) as starting:
         starting.settimeout(DEADLINE_S)
         for _ in range(2):
             connection, _ = starting.accept()

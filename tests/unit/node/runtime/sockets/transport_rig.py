@@ -5,20 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from kvctl_node.config import ClusterConfig, LimitsConfig
+from kvctl_node.config import LimitsConfig
+from kvctl_node.ports import Clock
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.protocol.client_messages import (
-    ClientDescribe,
-    ClientReply,
-    QuorumSet,
-)
+from kvctl_node.protocol.client_messages import ClientDescribe, ClientReply, QuorumSet
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 from kvctl_node.runtime.machine import SystemClock
-from kvctl_node.runtime.security import (
-    CurveKey,
-    key_path,
-    load_key,
-)
+from kvctl_node.runtime.security import CurveKey, key_path, load_key
 from kvctl_node.runtime.sockets.zmq_transport import ZmqTransport
 from tests.unit.node.runtime.runtime_fixtures import (
     Client,
@@ -26,7 +19,6 @@ from tests.unit.node.runtime.runtime_fixtures import (
     client_of,
     make_config,
     make_keys,
-    open_transport,
     wait_until,
 )
 
@@ -36,20 +28,18 @@ SMALL = LimitsConfig(value_bytes_max=2048, frame_bytes_max=8192, frames_queued_m
 class Served:
     """A transport whose client requests are answered; peer frames and links are kept."""
 
-    def __init__(self, config: ClusterConfig, keys: Path, name: str) -> None:
-        self.transport = open_transport(config, keys, name)
-        self.node = EchoNode()
+    def __init__(self, transport: ZmqTransport) -> None:
+        self.transport = transport
+        self.node = EchoNode([])
 
     def turn(self) -> None:
-        transport, node = self.transport, self.node
-        transport.links.on_tick(SystemClock().now())
+        transport, node, now = self.transport, self.node, SystemClock().now()
+        transport.links.on_tick(now)
         arrivals = transport.receive(5)
         node.links.extend(arrivals.links)
         node.frames.extend(arrivals.frames)
         for client, requests in arrivals.requests:
-            node.requests.extend(requests)
-            for request in requests:
-                node.outbox.reply(client, QuorumSet(request.id))
+            node.on_client_requests(client, requests, now)
         transport.send(node.outbox)
         node.outbox.clear()
 
@@ -89,8 +79,8 @@ class Cluster:
         self.keys = make_keys(directory, names)
         self.opened: list[ZmqTransport | Client] = []
 
-    def serve(self, name: str) -> Served:
-        served = Served(self.config, self.keys, name)
+    def serve(self, name: str, clock: Clock | None = None) -> Served:
+        served = Served(ZmqTransport(self.config, name, self.keys, clock or SystemClock()))
         self.opened.append(served.transport)
         return served
 
