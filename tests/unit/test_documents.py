@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kvctl.cli.demos.scenario import Scenario, load_scenario
@@ -131,12 +131,8 @@ def test_plain_text_is_left_as_it_is_but_for_a_mark(text: str) -> None:
 @pytest.mark.parametrize("text", ['{"key":1}', "partitions = 8", "[[nodes]]"])
 def test_text_in_other_encodings_of_unicode_is_read(text: str, mark: str, encoding: str) -> None:
     data = (mark + text).encode(encoding)
-    assert (
-        encoding.upper()
-        .replace("-LE", "LE")
-        .replace("-BE", "BE")
-        .startswith(foreign_encoding(data))
-    )
+    named = encoding.upper().replace("-LE", "LE").replace("-BE", "BE")
+    assert named.startswith(foreign_encoding(data))
     assert plain_text(data) == text.encode()
 
 
@@ -173,6 +169,8 @@ def test_strings_stay_as_they_are_where_json_is_mended() -> None:
 
 
 @given(st.text(st.characters(exclude_categories=[])))
+@example("a\ud83d")
+@example("\udc00\ud83d")
 def test_half_of_a_surrogate_pair_is_found_where_there_is_one(text: str) -> None:
     document = json.dumps({"key": text, "\\": "\\ud800"}).encode()
     try:
