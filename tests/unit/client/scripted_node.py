@@ -33,7 +33,6 @@ from kvctl_node.causality.siblings import (
     put_version,
 )
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, TimingConfig
-from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.ownership.ring.server import Server
 from kvctl_node.protocol.client_messages import (
     ClientDescribe,
@@ -87,12 +86,10 @@ class Hangup(Exception):
 class SharedStore:
     """What all scripted nodes of a test store: applies every request identity once."""
 
-    def __init__(self, names: list[str]) -> None:
+    def __init__(self) -> None:
         self.objects: dict[bytes, StoredObject] = {}
         self.applied: dict[tuple[int, int], bytes] = {}
-        self.ring: PartitionMap = first_ring(
-            [Server(name) for name in names], partitions=PARTITIONS, n=min(3, len(names))
-        )
+        self.ring = first_ring([Server(name) for name in NAMES], partitions=PARTITIONS, n=3)
         self.endpoints: dict[str, str] = {}
 
     def answer(self, node: str, request: ClientRequest) -> ClientReply:
@@ -106,15 +103,8 @@ class SharedStore:
         if isinstance(request, ClientScan):
             return self.page(request)
         if isinstance(request, ClientDescribe):
-            members = len(self.endpoints)
-            return Description(
-                request.id,
-                CLUSTER_ID,
-                "test",
-                self.ring.to_document(),
-                (min(3, members), 2, 2, "sloppy"),
-                dict(self.endpoints),
-            )
+            ring, quorum = self.ring.to_document(), (3, 2, 2, "sloppy")
+            return Description(request.id, CLUSTER_ID, "test", ring, quorum, dict(self.endpoints))
         if isinstance(request, ClientStatus):
             return StatusDone(request.id, NodeSnapshot(name=node))
         assert isinstance(request, ClientSetQuorum)
@@ -309,7 +299,7 @@ class ScriptedCluster:
     def __init__(self, directory: Path) -> None:
         self.keys_dir = directory / "keys"
         create_keys(self.keys_dir, NAMES)
-        self.store = SharedStore(NAMES)
+        self.store = SharedStore()
         self.nodes = {name: ScriptedNode(name, self.store, self.keys_dir) for name in NAMES}
         self._clients: list[Client | RequestLoop] = []
 
@@ -322,6 +312,20 @@ class ScriptedCluster:
         """From now on let this answer every put and every get, whichever node it came to."""
         for node in self.nodes.values():
             node.script(partial(answer, node))
+
+    def refuse(self, kind: int, message: str = "refused.", hint: str = "try later.") -> None:
+        """From now on all nodes answer every put and get with this failure."""
+        self.script(lambda _, request: Failed(request.id, kind, message, hint))
+
+    def fall_silent(self) -> None:
+        """From now on no node answers a put or a get."""
+        for node in self.nodes.values():
+            node.fall_silent()
+
+    def kill(self, *names: str) -> None:
+        """Stop these nodes."""
+        for name in names:
+            self.nodes[name].stop()
 
     def config(self, *, clock_skew_ms: int = 0, dc: str = "") -> ClusterConfig:
         """What a client has to know of the cluster; `dc`: the data center of each node, a letter
@@ -360,12 +364,15 @@ class ScriptedCluster:
 
     def received(self, kind: type[_Request]) -> list[_Request]:
         """The requests of a kind that came to any node."""
-        every = [one for node in self.nodes.values() for one in node.requests]
-        return [one for one in every if isinstance(one, kind)]
+        return [one for frame in self.frames_of(kind) for one in frame]
+
+    def frames_of(self, kind: type[_Request]) -> list[list[_Request]]:
+        """The same, frame by frame."""
+        frames = [frame for node in self.nodes.values() for frame in node.frames]
+        return [[one for one in frame if isinstance(one, kind)] for frame in frames]
 
     def stop(self) -> None:
         """Close the clients, stop the nodes."""
         for client in self._clients:
             client.close()
-        for node in self.nodes.values():
-            node.stop()
+        self.kill(*NAMES)

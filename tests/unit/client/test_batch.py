@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import threading
 from collections.abc import Iterator
+from unittest.mock import Mock
 
 import pytest
 
@@ -161,11 +162,7 @@ def test_frames_are_split_before_they_grow_too_large(cluster: ScriptedCluster) -
         for number in range(24):
             batch.put(f"k{number}", value)
     assert batch.failed == 0
-    for node in cluster.nodes.values():
-        for frame in node.frames:
-            assert sum(len(one.value or b"") for one in frame if isinstance(one, ClientPut)) < (
-                4 * 1024 * 1024
-            )
+    assert max(map(len, cluster.frames_of(ClientPut))) < 4
 
 
 def test_an_ordered_batch_never_has_two_requests_of_a_key_in_flight(
@@ -175,10 +172,8 @@ def test_an_ordered_batch_never_has_two_requests_of_a_key_in_flight(
     with client.batch(in_flight=64, ordered=True) as batch:
         for number in range(300):
             batch.put(f"k{number % 3}", f"{number}")
-    for node in cluster.nodes.values():
-        for frame in node.frames:
-            keys = [request.key for request in frame if isinstance(request, ClientPut)]
-            assert len(keys) == len(set(keys))
+    for frame in cluster.frames_of(ClientPut):
+        assert len({put.key for put in frame}) == len(frame)
     assert [client.get(f"k{n}").value for n in range(3)] == [b"297", b"298", b"299"]
 
 
@@ -230,10 +225,7 @@ def test_a_request_that_nobody_may_wait_for_is_not_sent(cluster: ScriptedCluster
 def test_a_callback_that_raises_loses_no_other_answer(cluster: ScriptedCluster) -> None:
     client = cluster.client()
 
-    def fail(pending: Pending) -> None:
-        raise ZeroDivisionError
-
-    batch = client.batch()
+    batch, fail = client.batch(), Mock(side_effect=ZeroDivisionError)
     pendings = [batch.put(f"k{n}", b"v", on_done=fail if n == 3 else None) for n in range(20)]
     with pytest.raises(ZeroDivisionError):
         batch.wait()
@@ -265,8 +257,7 @@ def test_a_batch_survives_a_node_that_goes_down_under_it(cluster: ScriptedCluste
 
 
 def test_an_exception_in_the_block_abandons_what_is_outstanding(cluster: ScriptedCluster) -> None:
-    for node in cluster.nodes.values():
-        node.fall_silent()
+    cluster.fall_silent()
     client = cluster.client()
     with pytest.raises(KeyError), client.batch() as batch:
         batch.put("k", b"v")
@@ -291,8 +282,7 @@ def test_a_batch_has_the_number_that_it_is_given_or_that_of_its_cluster(
 def test_a_put_that_joins_a_failed_one_is_not_sent_and_the_next_of_the_key_is(
     cluster: ScriptedCluster,
 ) -> None:
-    for node in cluster.nodes.values():
-        node.refuse(FailureKind.INVALID)
+    cluster.refuse(FailureKind.INVALID)
     client = cluster.client()
     with client.batch(ordered=True) as batch:
         first = batch.put("k", b"first")

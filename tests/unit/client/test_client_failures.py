@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import socket
 import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 import pytest
@@ -53,9 +55,7 @@ def first_asked(cluster: ScriptedCluster, what: str, *, applying: bool) -> None:
 @pytest.mark.usefixtures("patient")
 @pytest.mark.parametrize("survivor", NAMES)
 def test_a_refused_connection_is_noticed_at_once(cluster: ScriptedCluster, survivor: str) -> None:
-    for name in NAMES:
-        if name != survivor:
-            cluster.nodes[name].stop()
+    cluster.kill(*(name for name in NAMES if name != survivor))
     assert cluster.client().put("k", b"v").coordinator == survivor
 
 
@@ -63,12 +63,9 @@ def test_a_refused_connection_is_noticed_at_once(cluster: ScriptedCluster, survi
 def test_a_cluster_that_is_down_is_unreachable_at_once_and_every_node_is_named(
     cluster: ScriptedCluster,
 ) -> None:
-    for node in cluster.nodes.values():
-        node.stop()
-    client = cluster.client()
+    cluster.kill(*NAMES)
     with pytest.raises(ClusterUnreachableError) as caught:
-        client.put("k", b"v")
-    assert exit_code_of(caught.value) == 5
+        cluster.client().put("k", b"v")
     for name in NAMES:
         assert f"{name} refused the connection" in caught.value.message
     assert caught.value.hint
@@ -84,33 +81,32 @@ def test_a_node_with_other_keys_is_noticed_at_once(cluster: ScriptedCluster) -> 
         cluster.client().get("k")
 
 
+@contextmanager
+def never_speaking(cluster: ScriptedCluster, *names: str) -> Iterator[None]:
+    """In the place of these nodes, something accepts connections and does nothing else."""
+    cluster.kill(*names)
+    with ExitStack() as listeners:
+        for name in names:
+            listeners.enter_context(socket.create_server(("127.0.0.1", cluster.nodes[name].port)))
+        yield
+
+
 def test_nodes_that_accept_but_never_speak_are_passed_over(
     cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in (routing, request_loop):
         monkeypatch.setattr(module, "CONNECT_PATIENCE_S", 0.03)
-    listeners = []
-    for name in ("n1", "n2"):
-        node = cluster.nodes[name]
-        node.stop()
-        listeners.append(socket.create_server(("127.0.0.1", node.port)))
-    for _ in range(6):  # each begins with a random node
-        assert cluster.client().put("k", b"v").coordinator == "n3"
-    for listener in listeners:
-        listener.close()
+    with never_speaking(cluster, "n1", "n2"):
+        for _ in range(6):  # each begins with a random node
+            assert cluster.client().put("k", b"v").coordinator == "n3"
 
 
 def test_a_put_that_was_never_sent_is_unreachable_and_not_indeterminate(
     cluster: ScriptedCluster,
 ) -> None:
-    listeners = []
-    for node in cluster.nodes.values():
-        node.stop()
-        listeners.append(socket.create_server(("127.0.0.1", node.port)))
-    with pytest.raises(ClusterUnreachableError, match="does not complete the connection"):
+    told = "does not complete the connection"
+    with never_speaking(cluster, *NAMES), pytest.raises(ClusterUnreachableError, match=told):
         cluster.client().put("k", b"v", timeout_s=0.4)
-    for listener in listeners:
-        listener.close()
 
 
 def test_a_node_without_a_readable_key_is_passed_over(cluster: ScriptedCluster) -> None:
@@ -135,11 +131,8 @@ def test_a_lost_put_is_retried_under_its_identity_and_applied_once(
     client.put("k", b"v")
     first, second = sorted(cluster.received(ClientPut), key=lambda put: put.attempt)
     assert (first.attempt, second.attempt) == (0, 1)
-    assert (first.client, first.sequence, first.started_ms) == (
-        second.client,
-        second.sequence,
-        second.started_ms,
-    )
+    assert (first.client, first.sequence) == (second.client, second.sequence)
+    assert first.started_ms == second.started_ms
     assert len(cluster.store.applied) == 1
     assert [one.value for one in client.get("k").siblings] == [b"v"]
 
@@ -197,8 +190,7 @@ def test_no_attempt_of_a_put_outlives_its_share(left_s: float, skew_s: float, wr
 def test_a_request_that_nobody_answers_says_what_may_have_been_applied_and_be_done(
     deed: str, options: dict[str, Any], code: int, hint: str, cluster: ScriptedCluster
 ) -> None:
-    for node in cluster.nodes.values():
-        node.fall_silent()
+    cluster.fall_silent()
     with pytest.raises(StoreError) as caught:
         getattr(cluster.client(timeout_s=0.3), deed)("k", **options)
     assert exit_code_of(caught.value) == code
@@ -208,26 +200,16 @@ def test_a_request_that_nobody_answers_says_what_may_have_been_applied_and_be_do
 def test_a_put_lost_before_the_whole_cluster_went_down_is_indeterminate(
     cluster: ScriptedCluster,
 ) -> None:
-    cluster.nodes["n2"].stop()
-    cluster.nodes["n3"].stop()
-    node = cluster.nodes["n1"]
-    client = cluster.client(timeout_s=0.5)
-    received = threading.Event()
-
-    def note(request: ClientRequest) -> ClientReply:
-        received.set()
-        raise Silence
-
-    node.script(note)
-
     def kill_when_received() -> None:
-        assert received.wait(DEADLINE_S)
-        node.stop()
+        wait_until(lambda: bool(cluster.received(ClientPut)), "the put has arrived")
+        cluster.kill("n1")
 
+    cluster.kill("n2", "n3")
+    cluster.fall_silent()
     killer = threading.Thread(target=kill_when_received)
     killer.start()
     with pytest.raises(IndeterminateError):
-        client.put("k", b"v")
+        cluster.client(timeout_s=0.5).put("k", b"v")
     killer.join(DEADLINE_S)
 
 

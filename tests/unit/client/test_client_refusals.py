@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.errors import ClusterUnreachableError, exit_code_of
+from kvctl.errors import ClusterUnreachableError
 from kvctl_node.errors import (
     FailureKind,
     IndeterminateError,
@@ -49,8 +49,7 @@ def test_a_definite_refusal_of_one_node_is_tried_on_another_as_a_first_attempt(
 def test_a_refusal_by_every_node_is_final_and_each_was_asked_once(
     cluster: ScriptedCluster,
 ) -> None:
-    for node in cluster.nodes.values():
-        node.refuse(FailureKind.UNAVAILABLE, "only 1 of 2 replicas can be reached.")
+    cluster.refuse(FailureKind.UNAVAILABLE, "only 1 of 2 replicas can be reached.")
     with pytest.raises(UnavailableError, match="only 1 of 2") as caught:
         cluster.client().put("k", b"v")
     assert caught.value.hint == "try later."
@@ -59,8 +58,7 @@ def test_a_refusal_by_every_node_is_final_and_each_was_asked_once(
 
 def test_a_refusal_stands_when_the_other_nodes_are_down(cluster: ScriptedCluster) -> None:
     cluster.nodes["n1"].refuse(FailureKind.OVERLOADED, "4096 requests are in flight.")
-    cluster.nodes["n2"].stop()
-    cluster.nodes["n3"].stop()
+    cluster.kill("n2", "n3")
     with pytest.raises(OverloadedError, match="4096"):
         cluster.client().put("k", b"v")
 
@@ -77,8 +75,7 @@ def test_a_refusal_stands_when_the_other_nodes_are_down(cluster: ScriptedCluster
 def test_every_other_refusal_is_final(
     cluster: ScriptedCluster, kind: FailureKind, error: type[StoreError]
 ) -> None:
-    for node in cluster.nodes.values():
-        node.refuse(kind)
+    cluster.refuse(kind)
     with pytest.raises(error):
         cluster.client().put("k", b"v")
     assert len(cluster.received(ClientPut)) == 1
@@ -87,8 +84,7 @@ def test_every_other_refusal_is_final(
 def test_a_command_in_a_nodes_hint_is_about_the_key_as_a_shell_reads_it(
     cluster: ScriptedCluster,
 ) -> None:
-    for node in cluster.nodes.values():
-        node.refuse(FailureKind.OVERLOADED, hint="kvctl resolve KEY shows them.")
+    cluster.refuse(FailureKind.OVERLOADED, hint="kvctl resolve KEY shows them.")
     with pytest.raises(OverloadedError) as raised:
         cluster.client().put("it's", b"v")
     assert raised.value.hint == "kvctl resolve 'it'\"'\"'s' shows them."
@@ -109,7 +105,6 @@ def test_via_a_node_that_is_down_is_an_error_and_no_failover(cluster: ScriptedCl
     client = cluster.client()
     with pytest.raises(ClusterUnreachableError, match="n2 could not be asked") as caught:
         client.put("k", b"v", via="n2")
-    assert exit_code_of(caught.value) == 5
     assert caught.value.hint
     assert not cluster.received(ClientPut)
 

@@ -42,22 +42,11 @@ def open_sockets():
 def run(cluster: ScriptedCluster, program: str) -> str:
     """The output of a program that can make clients of the cluster; it has to end by itself."""
     (cluster.keys_dir / "config.json").write_bytes(encode_config(cluster.config()))
-    finished = subprocess.run(
-        [
-            sys.executable,
-            "-W",
-            "ignore::DeprecationWarning",
-            "-c",
-            PRELUDE + program,
-            str(cluster.keys_dir),
-        ],
-        capture_output=True,
-        text=True,
-        timeout=TIMEOUT_S,
-        check=False,
-    )
-    assert (finished.returncode, finished.stderr) == (0, "")
-    return finished.stdout
+    python = (sys.executable, "-W", "ignore::DeprecationWarning")
+    command = [*python, "-c", PRELUDE + program, str(cluster.keys_dir)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    return done.stdout
 
 
 def test_a_client_lives_as_long_as_its_batch_and_closes_its_sockets_when_it_is_collected(

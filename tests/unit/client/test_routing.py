@@ -116,8 +116,7 @@ def test_requests_wait_until_they_are_as_many_as_those_under_way_unless_these_ar
 
 def test_requests_that_nobody_answers_are_not_waited_for(cluster: ScriptedCluster) -> None:
     client = cluster.parts(timeout_s=0.3)
-    for node in cluster.nodes.values():
-        node.fall_silent()
+    cluster.fall_silent()
     with client.batch() as batch:
         for number in range(200):
             batch.put(f"k{number}", b"v")

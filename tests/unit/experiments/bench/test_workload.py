@@ -16,7 +16,6 @@ from kvctl_node.protocol.client_messages import (
     ClientGet,
     ClientPut,
     ClientReply,
-    ClientRequest,
     GetDone,
 )
 from tests.unit.client.scripted_node import ScriptedCluster, ScriptedNode
@@ -42,19 +41,13 @@ def answer_gets(cluster: ScriptedCluster, alter: Alter) -> None:
     """Let all nodes answer gets so."""
     answered: dict[bytes, bytes] = {}
 
-    def rig(node: ScriptedNode) -> None:
-        def on_request(request: ClientRequest) -> ClientReply:
-            reply = node.answer(request)
-            if isinstance(reply, GetDone) and isinstance(request, ClientGet):
-                return msgspec.structs.replace(
-                    reply, content=alter(answered, request.key, reply.content)
-                )
+    def answer(node: ScriptedNode, request: ClientGet | ClientPut) -> ClientReply:
+        reply = node.answer(request)
+        if not isinstance(reply, GetDone):
             return reply
+        return msgspec.structs.replace(reply, content=alter(answered, request.key, reply.content))
 
-        node.on_request = on_request
-
-    for node in cluster.nodes.values():
-        rig(node)
+    cluster.script(answer)
 
 
 @pytest.mark.parametrize("workload", ["put", "get", "mixed"])
@@ -66,9 +59,8 @@ def test_a_correct_store_gives_operations_and_no_errors(
     assert measured.errors == 0, measured.samples
     assert measured.ops > 0
     assert sum(measured.histogram.values()) == measured.ops
-    kinds = {type(one) for node in cluster.nodes.values() for one in node.requests}
     if workload == "mixed":
-        assert {ClientGet, ClientPut} <= kinds
+        assert cluster.received(ClientGet) and cluster.received(ClientPut)
     assert all(len(stored.siblings) == 1 for stored in cluster.store.objects.values())
 
 
@@ -100,8 +92,7 @@ def test_a_wrong_answer_is_an_error(
 
 def test_refusals_are_counted_as_errors(cluster: ScriptedCluster) -> None:
     workload = preloaded(cluster)
-    for node in cluster.nodes.values():
-        node.refuse(FailureKind.INVALID, "no.")
+    cluster.refuse(FailureKind.INVALID, "no.")
     measured = workload.run()
     assert measured.ops == 0
     assert measured.errors > 0
@@ -109,18 +100,15 @@ def test_refusals_are_counted_as_errors(cluster: ScriptedCluster) -> None:
 
 
 def test_keys_that_cannot_be_preloaded_end_the_run(cluster: ScriptedCluster) -> None:
-    for node in cluster.nodes.values():
-        node.refuse(FailureKind.UNAVAILABLE, "too few replicas.")
+    cluster.refuse(FailureKind.UNAVAILABLE, "too few replicas.")
     with pytest.raises(ProtocolError, match="too few replicas"):
         preloaded(cluster)
 
 
 def test_no_key_has_two_requests_in_flight(cluster: ScriptedCluster) -> None:
     preloaded(cluster, workload="mixed", keys=32).run()
-    for node in cluster.nodes.values():
-        for frame in node.frames:
-            keys = [one.key for one in frame if isinstance(one, ClientGet | ClientPut)]
-            assert len(keys) == len(set(keys))
+    for frame in cluster.frames_of(ClientGet | ClientPut):
+        assert len({one.key for one in frame}) == len(frame)
 
 
 @pytest.mark.parametrize(
