@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 
 import kvctl as package
+from kvctl.cluster_directory import ClusterDirectory
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
+from tests.cli.stopped_cluster import make_cluster
 
 
 @pytest.fixture(autouse=True)
@@ -36,3 +38,9 @@ def store(monkeypatch: pytest.MonkeyPatch) -> FakeClient:
     client = FakeClient()
     monkeypatch.setattr(package, "connect", client.connect)
     return client
+
+
+@pytest.fixture
+def shop(home: Path) -> ClusterDirectory:
+    """A cluster of five nodes that does not run."""
+    return make_cluster()

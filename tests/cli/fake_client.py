@@ -143,13 +143,7 @@ class FakeBatch:
             raise TooLargeError(f"the key would have {len(values)} siblings.")
 
     def put(
-        self,
-        key: str,
-        value: bytes,
-        *,
-        on_done: Callable[[Any], None],
-        joins: bool = False,
-        **options: Any,
+        self, key: str, value: bytes, *, on_done: OnDone, joins: bool = False, **options: Any
     ) -> None:
         self._submit(lambda: self._client.put(key, value, **options), key, on_done)
 

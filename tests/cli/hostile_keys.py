@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from tests.cli.cli_run import CommandResult
+
 ESCAPES = "a\x1b[2J\x1b]0;pwned\x07"
 """Clears the screen and sets the title of the window."""
 EIGHT_BIT = "b\x9b31m"
@@ -34,3 +36,10 @@ HOSTILE_KEYS = (
     INVISIBLE,
 )
 UNPRINTABLE = "-" + "".join(key for key in HOSTILE_KEYS if not key.isprintable())
+
+
+def assert_harmless(outcome: CommandResult) -> None:
+    for text in (outcome.text, outcome.stderr):
+        driving = {one for one in text if not one.isprintable() and one not in "\n\t"}
+        assert not driving, text
+    assert "itself failed" not in outcome.stderr

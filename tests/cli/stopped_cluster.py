@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kvctl.cluster_directory import cluster_directory, make_private_directory
+from kvctl.cluster_directory import ClusterDirectory, cluster_directory, make_private_directory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 
+USUAL = QuorumConfig(3, 2, 2)
 
-def make_cluster(name: str, quorum: QuorumConfig, *, dc: str = "") -> None:
+
+def make_cluster(
+    name: str = "shop", quorum: QuorumConfig = USUAL, dc: str = ""
+) -> ClusterDirectory:
     """Make a cluster of five nodes, n1 to n5, in KVCTL_HOME. `dc`: the data center of each, a
     letter."""
     directory = cluster_directory(name)
@@ -20,3 +24,4 @@ def make_cluster(name: str, quorum: QuorumConfig, *, dc: str = "") -> None:
     directory.write_format()
     replicas = dict(Counter(dc))
     directory.save(ClusterConfig(nodes, quorum, replicas=replicas, name=name, cluster_id="0" * 32))
+    return directory

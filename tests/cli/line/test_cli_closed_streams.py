@@ -6,17 +6,18 @@ import io
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from kvctl.output.terminal.progress import Progress
 from kvctl.output.terminal.streams import ReaderGoneError, print_error
-from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command, CommandResult, without_reader
 from tests.cli.fake_client import FakeClient, stored
 from tests.cli.stopped_cluster import make_cluster
 
+KVCTL = (sys.executable, "-m", "kvctl")
 HALF_WRONG = b"".join(b'{"key":"k%d","value":"v"}\nnonsense\n' % number for number in range(50))
 SCENARIO = 'title = "t"\nquestion = "q"\nconclusion = "c"\n[[step]]\nrun = "kvctl status"\n'
 
@@ -83,10 +84,7 @@ def test_no_closed_stdout_hides_what_a_change_came_to(kvctl: Command, store: Fak
 def test_a_demo_that_lost_its_audience_before_the_verdict_is_undecided(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    def perform(*_: object, **__: object) -> None:
-        raise ReaderGoneError
-
-    monkeypatch.setattr("kvctl.cli.demos.commands.perform", perform)
+    monkeypatch.setattr("kvctl.cli.demos.commands.perform", Mock(side_effect=ReaderGoneError))
     scenario = tmp_path / "short.toml"
     scenario.write_text(SCENARIO)
     assert kvctl("run", str(scenario))[::2] == (7, "")
@@ -126,21 +124,13 @@ def test_a_progress_bar_whose_terminal_is_gone_ends_no_work(
 def test_a_shell_sees_the_exit_code_of_a_command_whose_stderr_it_cut_off() -> None:
     """As `kvctl ... 2>&1 | head -0` does it: the reader is gone before a word is said."""
     with without_reader() as stderr:
-        done = subprocess.run(
-            [sys.executable, "-m", "kvctl", "frobnicate"], stderr=stderr, check=False
-        )
+        done = subprocess.run([*KVCTL, "frobnicate"], stderr=stderr, check=False)
     assert done.returncode == 2
 
 
 def test_who_waits_for_news_ends_when_nobody_reads_them_any_more() -> None:
     """`kvctl events -f --key job | head -1` has its line, and should not wait for another one."""
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     with without_reader() as stdout:
-        done = subprocess.run(
-            [sys.executable, "-m", "kvctl", "events", "-f"],
-            stdout=stdout,
-            stderr=subprocess.DEVNULL,
-            timeout=30,
-            check=False,
-        )
+        done = subprocess.run([*KVCTL, "events", "-f"], stdout=stdout, timeout=30, check=False)
     assert done.returncode == 0

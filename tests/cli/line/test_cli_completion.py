@@ -8,14 +8,15 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from kvctl.cli import options
 from kvctl.cli.invocation import all_commands
-from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command, CommandResult
-from tests.cli.stopped_cluster import make_cluster
+
+pytestmark = pytest.mark.usefixtures("shop")
 
 
 @pytest.fixture
@@ -65,7 +66,6 @@ def test_whatever_is_wrong_the_prompt_is_left_alone(
 def test_the_shell_is_offered_what_fits(
     line: str, offered: list[str], completed: Callable[[str], CommandResult]
 ) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
     done = completed(line)
     assert (done.code, done.text.split()) == (0, offered)
 
@@ -85,7 +85,6 @@ def test_the_shell_is_offered_what_fits(
 def test_bash_inserts_what_is_missing_and_a_blank_only_where_a_word_ends(
     line: str, inserted: str, kvctl: Command, tmp_path: Path
 ) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
     program = tmp_path / "kvctl"
     program.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m kvctl "$@"\n')
     program.chmod(0o700)
@@ -103,11 +102,8 @@ def test_bash_inserts_what_is_missing_and_a_blank_only_where_a_word_ends(
 def test_a_user_without_a_home_is_told_how_to_have_completion(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def no_entry(uid: int) -> pwd.struct_passwd:
-        raise KeyError(uid)
-
     monkeypatch.delenv("HOME")
-    monkeypatch.setattr(pwd, "getpwuid", no_entry)
+    monkeypatch.setattr(pwd, "getpwuid", Mock(side_effect=KeyError))
     outcome = kvctl("completion", "install", "bash")
     assert outcome.code == 2
     assert "kvctl completion show bash" in outcome.stderr

@@ -8,38 +8,19 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.errors import ClusterUnreachableError, ConflictError
 from kvctl.output.text.command_lines import wants_json
-from kvctl_node.errors import (
-    IndeterminateError,
-    OverloadedError,
-    StoreError,
-    UnavailableError,
-    WrongContextError,
-)
+from kvctl_node.errors import IndeterminateError
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 
 
-@pytest.mark.parametrize(
-    ("error", "code", "kind"),
-    [
-        (UnavailableError("too few replicas."), 3, "unavailable"),
-        (OverloadedError("too much at once."), 3, "overloaded"),
-        (IndeterminateError("nobody knows."), 4, "indeterminate"),
-        (ClusterUnreachableError("no node answers."), 5, "unreachable"),
-        (ConflictError("siblings."), 6, "conflict"),
-        (WrongContextError("of another key."), 2, "wrong_context"),
-    ],
-)
-def test_each_failure_has_its_exit_code_and_kind(
-    error: StoreError, code: int, kind: str, kvctl: Command, store: FakeClient
-) -> None:
-    store.failures["k"] = error
-    assert kvctl("put", "k", "v") == (code, b"", f"error: {error.message}\n")
+def test_a_failure_is_told_with_its_exit_code_and_kind(kvctl: Command, store: FakeClient) -> None:
+    """Which ones each error has is told in `tests/unit/cluster/test_kvctl_errors.py`."""
+    store.failures["k"] = IndeterminateError("nobody knows.")
+    assert kvctl("put", "k", "v") == (4, b"", "error: nobody knows.\n")
     as_json = kvctl("-o", "jsonl", "put", "k", "v")
-    assert as_json.code == code
-    assert as_json.error == {"code": code, "kind": kind, "message": error.message, "hint": ""}
+    told = {"code": 4, "kind": "indeterminate", "message": "nobody knows.", "hint": ""}
+    assert (as_json.code, as_json.error) == (4, told)
 
 
 def test_no_cluster_is_exit_code_5_with_a_hint(kvctl: Command) -> None:
@@ -94,36 +75,24 @@ def test_an_interrupt_ends_with_130_wherever_it_comes(run: str, tmp_path: Path) 
     assert (done.returncode, done.stderr) == (130, b"")
 
 
+DEFECT = "error: kvctl itself failed: RuntimeError: Boom.\n"
+WHERE = "hint: the same command with --debug shows where.\n"
+
+
 @pytest.mark.parametrize(
-    ("error", "outcome"),
+    ("error", "code", "told"),
     [
-        (
-            RuntimeError("Boom"),
-            (
-                74,
-                b"",
-                "error: kvctl itself failed: RuntimeError: Boom.\n"
-                "hint: the same command with --debug shows where.\n",
-            ),
-        ),
-        (
-            BrokenPipeError(32, "Broken pipe"),
-            (74, b"", "error: the system refused: Broken pipe.\n"),
-        ),
-        (KeyboardInterrupt(), (130, b"", "")),
+        (RuntimeError("Boom"), 74, DEFECT + WHERE),
+        (BrokenPipeError(32, "Broken pipe"), 74, "error: the system refused: Broken pipe.\n"),
+        (KeyboardInterrupt(), 130, ""),
     ],
 )
 def test_whatever_happens_is_a_sentence_and_a_traceback_only_with_debug(
-    error: BaseException, outcome: tuple[int, bytes, str], kvctl: Command, store: FakeClient
+    error: BaseException, code: int, told: str, kvctl: Command, store: FakeClient
 ) -> None:
     store.failures["k"] = error  # type: ignore[assignment]
-    assert kvctl("get", "k") == outcome
-    assert ("Traceback" in kvctl("get", "k", "--debug").stderr) == (outcome[0] == 74)
-
-
-def test_an_unreadable_configuration_file_is_a_usage_error(kvctl: Command) -> None:
-    outcome = kvctl("up", "--config", "absent.toml")
-    assert outcome.code == 2 and "cannot read" in outcome.stderr
+    assert kvctl("get", "k") == (code, b"", told)
+    assert ("Traceback" in kvctl("get", "k", "--debug").stderr) == (code == 74)
 
 
 @pytest.mark.parametrize(
@@ -147,3 +116,8 @@ def test_a_backup_that_is_there_is_a_usage_error_also_without_a_cluster(
     (tmp_path / "backup.json").touch()
     outcome = kvctl("backup", str(tmp_path))
     assert outcome.code == 2 and "there is a backup" in outcome.stderr
+
+
+def test_an_unreadable_configuration_file_is_a_usage_error(kvctl: Command) -> None:
+    outcome = kvctl("up", "--config", "absent.toml")
+    assert outcome.code == 2 and "cannot read" in outcome.stderr

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 import sys
 
@@ -23,14 +22,8 @@ print(json.dumps([code, sorted(sys.modules)]), file=sys.stderr)
 
 def modules_loaded_by(*arguments: str) -> tuple[int, set[str]]:
     """Exit code and modules of a whole process that runs one command line."""
-    done = subprocess.run(
-        [sys.executable, "-c", PROBE, *arguments],
-        capture_output=True,
-        text=True,
-        check=True,
-        stdin=subprocess.DEVNULL,
-        env=dict(os.environ),
-    )
+    command = [sys.executable, "-c", PROBE, *arguments]
+    done = subprocess.run(command, capture_output=True, check=True, stdin=subprocess.DEVNULL)
     code, modules = json.loads(done.stderr.splitlines()[-1])
     return code, set(modules)
 

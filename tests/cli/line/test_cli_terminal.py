@@ -8,39 +8,28 @@ import pytest
 
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.faults.injection import Healed, Network
-from kvctl.cluster_directory import cluster_directory
-from kvctl.errors import ClusterUnreachableError
-from kvctl.output.terminal.output import VALUE_SHOWN_CHARS, Output, OutputFormat, Table, one_line
+from kvctl.cluster_directory import ClusterDirectory
+from kvctl.output.terminal.output import VALUE_SHOWN_CHARS, Output, OutputFormat, Table
 from kvctl.output.text.escaping import printable
-from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.link_fault import LinkFault
-from tests.cli.cli_run import Command, CommandResult
+from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored
 from tests.cli.hostile_keys import (
     CLOSING_MARKUP,
     ESCAPES,
     HOSTILE_KEYS,
-    NEW_LINE,
     UNPRINTABLE,
+    assert_harmless,
 )
-from tests.cli.stopped_cluster import make_cluster
 
 LARGE = 1_000_000
 
 
-def assert_harmless(outcome: CommandResult) -> None:
-    for text in (outcome.text, outcome.stderr):
-        driving = {one for one in text if not one.isprintable() and one not in "\n\t"}
-        assert not driving, text
-    assert "itself failed" not in outcome.stderr
-
-
 def test_quiet_leaves_out_what_a_command_did_at_a_terminal_only(
-    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+    kvctl: Command, shop: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A script reads it in a pipe."""
-    make_cluster("shop", QuorumConfig())
     healed = Healed((LinkFault(id="f1", kind="link", links=()),), ())
     monkeypatch.setattr(Cluster, "kill", lambda *_, **__: ("n1",))
     monkeypatch.setattr(Network, "heal", lambda *_: healed)
@@ -93,26 +82,8 @@ def test_titles_columns_and_cells_are_text(capsys: pytest.CaptureFixture[str]) -
     assert row.split() == ["[i]x", "y\\n"]
 
 
-def test_where_shows_a_key_on_one_row_of_its_own(
-    kvctl: Command, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def unreachable(*_: object, **__: object) -> None:
-        raise ClusterUnreachableError("no node answers.")
-
-    monkeypatch.setattr("kvctl.connect", unreachable)
-    make_cluster("shop", QuorumConfig(3, 2, 2))
-    for terminal in (False, True):
-        outcome = kvctl("where", NEW_LINE, ESCAPES, "--no-color", terminal=terminal)
-        assert_harmless(outcome)
-        first, second = outcome.text.splitlines()[1 if terminal else 0 :]
-        assert first.startswith(one_line(NEW_LINE.encode()))
-        assert second.startswith(one_line(ESCAPES.encode()))
-    assert kvctl("where", ESCAPES, "-o", "json").document["key"] == ESCAPES
-
-
-def test_logs_and_events_drive_no_terminal(kvctl: Command) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
-    directory = cluster_directory("shop").node("n1")
+def test_logs_and_events_drive_no_terminal(kvctl: Command, shop: ClusterDirectory) -> None:
+    directory = shop.node("n1")
     directory.mkdir(parents=True)
     place = {"at": 1, "node": ESCAPES, "generation": 1, "seq": 1, "clock": {}}
     event = {**place, "kind": "x\u202e", "\x1b[2J": [ESCAPES]}

@@ -12,7 +12,6 @@ from kvctl.cli.habits import hint_for_command
 from kvctl.cli.invocation import all_commands
 from kvctl.output.text.manual_pages import page_text
 from kvctl_node import VERSION
-from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored
 from tests.cli.shown_lines import problem_of
@@ -150,7 +149,7 @@ def test_what_is_mistaken_for_something_else_leads_to_the_right_command(
 ) -> None:
     for name in ("people.csv", "backup.json"):
         (tmp_path / name).write_text("id,name\n")
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     for word, place in {"FILE": tmp_path / "people.csv", "DIR": tmp_path}.items():
         line, hint = line.replace(word, str(place)), hint.replace(word, str(place))
     outcome = kvctl(*line.split())

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from inspect import Parameter as Signature
 from pathlib import Path
 from typing import Annotated, Any, Literal
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -19,11 +20,9 @@ from kvctl.errors import HomeError, NodeStartError
 from kvctl.output.terminal.output import one_line
 from kvctl.output.text.durations import format_duration, parse_duration
 from kvctl.output.text.escaping import printable
-from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
-from tests.cli.stopped_cluster import make_cluster
 
 NOT_UTF_8 = "\udcff"
 """The byte 0xff, as Python hands it over."""
@@ -106,13 +105,10 @@ def test_an_empty_argument_is_named(line: tuple[str, ...], named: str, kvctl: Co
 
 
 @pytest.fixture
-def stopped(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def stopped(shop: object, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A cluster that does not run and cannot be started, for a user who has nothing."""
-    make_cluster("shop", QuorumConfig(3, 2, 2))
 
-    def spawn(*_: object, **__: object) -> None:
-        raise NodeStartError("nothing is started here.")
-
+    spawn = Mock(side_effect=NodeStartError("nothing is started here."))
     monkeypatch.setattr("kvctl.cluster.processes.spawn.spawn_detached", spawn)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("SHELL", "/bin/bash")

@@ -9,10 +9,9 @@ from typing import Any
 import pytest
 
 from kvctl.cluster.observe.node_files import NodeFiles
-from kvctl.cluster_directory import ClusterDirectory, cluster_directory
+from kvctl.cluster_directory import ClusterDirectory
 from kvctl.dashboard.tui.lookups import LogLine, Lookups
 from kvctl.dashboard.view.feeds.live_feed import new_events
-from kvctl_node.config import QuorumConfig
 from kvctl_node.config.node_directory import EVENT_FILE, LOG_FILE
 from tests.cli.stopped_cluster import make_cluster
 
@@ -22,8 +21,7 @@ AT = "2026-12-24T16:46:10.181Z"
 @pytest.fixture
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirectory:
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
-    make_cluster("shop", QuorumConfig(3, 2, 2))
-    directory = cluster_directory("shop")
+    directory = make_cluster()
     for name in directory.load().names:
         directory.node(name).mkdir(parents=True)
     return directory

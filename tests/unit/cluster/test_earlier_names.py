@@ -4,46 +4,34 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, call
 
 import pytest
 
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.lifecycle.earlier_names import Supervisor
 from kvctl.errors import ClusterNotFoundError
-from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.stopped_cluster import make_cluster
 
-CALLS = [
-    (("kill", "shop", ["n1", "n2"]), {"for_s": 1.0}, ("kill", ("n1", "n2"), {"for_s": 1.0})),
-    (("kill", "shop"), {"nodes": ["n1"]}, ("kill", ("n1",), {})),
-    (("start", "shop"), {"timeout_s": 7.0}, ("start", (), {})),
-    (("up", "shop"), {"timeout_s": 7.0}, ("up", (), {})),
-    (("set_quorum", "shop"), {"r": 1}, ("set_quorum", (), {"r": 1})),
-]
 
-
-class Recorder:
-    """A cluster that only notes what it is asked to do."""
-
-    timeout_s = 30.0
-
-    def __init__(self) -> None:
-        self.calls: list[tuple[str, tuple[Any, ...], dict[str, Any]]] = []
-
-    def __getattr__(self, method: str) -> Any:
-        assert hasattr(Cluster, method)
-        return lambda *given, **options: self.calls.append((method, given, options))
-
-
-@pytest.mark.parametrize(("call", "options", "expected"), CALLS)
+@pytest.mark.parametrize(
+    ("earlier", "now"),
+    [
+        (call.kill("shop", ["n1", "n2"], for_s=1.0), call.kill("n1", "n2", for_s=1.0)),
+        (call.kill("shop", nodes=["n1"]), call.kill("n1")),
+        (call.start("shop", timeout_s=7.0), call.start()),
+        (call.up("shop", timeout_s=7.0), call.up()),
+        (call.set_quorum("shop", r=1), call.set_quorum(r=1)),
+    ],
+)
 def test_the_name_of_the_cluster_comes_first_and_nodes_are_a_list(
-    call: tuple[Any, ...], options: dict[str, Any], expected: tuple[Any, ...], tmp_path: Path
+    earlier: Any, now: Any, tmp_path: Path
 ) -> None:
-    cluster = Recorder()
-    method, *given = call
+    cluster = Mock(Cluster, timeout_s=30.0)
+    method, given, options = earlier
     getattr(Supervisor(tmp_path, {"shop": cluster}.__getitem__), method)(*given, **options)
-    assert cluster.calls == [expected]
+    assert cluster.mock_calls == [now]
     assert cluster.timeout_s == options.get("timeout_s", 30.0)
 
 
@@ -61,7 +49,7 @@ def test_a_changed_setting_is_told_with_what_it_was(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     supervisor = Cluster(name="shop").supervisor
     wanted = {"timing.suspect_after_ms": "6000", "autoscale.high": "70"}
     told = supervisor.set_at_start("shop", wanted)

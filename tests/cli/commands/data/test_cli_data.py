@@ -60,7 +60,7 @@ STORED = {
 def test_a_pipe_gets_data_on_stdout_and_all_else_on_stderr(
     line: str, code: int, out: str, err: str, kvctl: Command, store: FakeClient
 ) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     store.objects = {key: stored(*values) for key, values in STORED.items()}
     outcome = kvctl(*line.split())
     assert (outcome.code, outcome.text) == (code, out)
@@ -86,29 +86,22 @@ def test_a_person_is_told_what_a_script_sees_in_the_exit_code(
     line: str, told: str, kvctl: Command, store: FakeClient
 ) -> None:
     if line.startswith("del"):
-        make_cluster("shop", QuorumConfig(3, 2, 2))
+        make_cluster()
     outcome = kvctl(*line.split(), terminal=True)
     assert outcome.stdout == b"" and outcome.stderr.startswith(told)
 
 
-def test_a_value_is_its_bytes_and_in_json_text_or_base64(kvctl: Command, store: FakeClient) -> None:
+def test_a_value_is_its_bytes_and_json_is_printed_whatever_was_found(
+    kvctl: Command, store: FakeClient
+) -> None:
+    """The fields of the document are told in `tests/unit/client/test_results.py`."""
     value = bytes(range(256))
-    store.objects["k"] = stored(value)
+    store.objects.update(k=stored(value), two=stored(b"\xff", b"text", None))
     assert kvctl("get", "k") == (0, value, "")
-    store.objects["k"] = stored(b"\xff", b"text", None)
-    as_json = kvctl("get", "k", "-o", "json")
-    assert (as_json.code, as_json.error["code"]) == (6, 6)
-    document = as_json.document
-    assert set(document) >= {"key", "found", "siblings", "context", "coordinator", "replied"}
-    clock = {"version": [["n1", 3]]}
-    assert document["siblings"] == [
-        {"value": "/w==", "enc": "base64", "dot": ["n1", 1], "deleted": False, **clock},
-        {"value": "text", "enc": "utf-8", "dot": ["n1", 2], "deleted": False, **clock},
-        {"value": None, "enc": "utf-8", "dot": ["n1", 3], "deleted": True, **clock},
-    ]
-    missing = kvctl("get", "nope", "-o", "json")
-    assert (missing.code, missing.error["kind"]) == (1, "not_found")
-    assert (missing.document["found"], missing.document["siblings"]) == (False, [])
+    for key, code, kind in (("two", 6, "conflict"), ("nope", 1, "not_found")):
+        outcome = kvctl("get", key, "-o", "json")
+        assert (outcome.code, outcome.error["code"], outcome.error["kind"]) == (code, code, kind)
+        assert outcome.document == store.get(key).to_json()
 
 
 def test_options_of_a_get_reach_the_client(kvctl: Command, store: FakeClient) -> None:
@@ -119,7 +112,7 @@ def test_options_of_a_get_reach_the_client(kvctl: Command, store: FakeClient) ->
 
 
 def test_only_a_dash_reads_the_value_from_standard_input(kvctl: Command, store: FakeClient) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     assert kvctl("put", "k", "-", stdin=b"\x00\xff\n").code == 0
     assert kvctl("put", "k", "", stdin=b"not read").code == 0
     assert kvctl("put", "k", stdin=b"not read").code == 2
@@ -128,7 +121,7 @@ def test_only_a_dash_reads_the_value_from_standard_input(kvctl: Command, store: 
 
 
 def test_a_put_and_a_delete_have_the_promised_fields(kvctl: Command, store: FakeClient) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     document = kvctl("put", "k", "v", "-o", "json").document
     assert {"key", "context", "coordinator", "degraded"} <= set(document)
     told = {"version": [["n1", 1]], "siblings": 1, "acked": ["n1", "n2"], "hinted": {"n4": "n3"}}
@@ -188,7 +181,7 @@ def test_resolve_writes_with_the_context_of_what_it_read(
 def test_whatever_reads_or_writes_keys_takes_a_level_and_a_data_center(
     kvctl: Command, store: FakeClient, tmp_path: Path
 ) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     store.objects["k"] = stored(b"a")
     for line, code in {
         "conflicts": 0,

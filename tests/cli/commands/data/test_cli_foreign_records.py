@@ -74,14 +74,6 @@ def test_a_file_of_records_in_another_form_is_refused_with_the_command_that_mend
     }
 
 
-def test_a_byte_order_mark_is_no_part_of_a_record(kvctl: Command, store: FakeClient) -> None:
-    file = '{"key":"%s","value":"1"}\n'.encode("utf-8-sig")
-    mark = "\ufeff".encode()
-    outcome = kvctl("load", stdin=file % b"a" + file % b"b" + mark + b"\n")
-    assert outcome.code == 0, outcome.stderr
-    assert store.objects.keys() == {"a", "b"}
-
-
 @pytest.mark.parametrize(
     ("content", "what", "way"),
     [

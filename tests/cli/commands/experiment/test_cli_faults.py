@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from kvctl.cluster.faults.injection import Healed, Injected, Network
 from kvctl.cluster_directory import cluster_directory
-from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.runtime.security import create_keys
 from tests.cli.cli_run import Command
-from tests.cli.stopped_cluster import make_cluster
 
 CUT = LinkFault(
     id="f3", kind="partition", links=(("n1", "n2"), ("n2", "n1"), ("n1", "n3")), drop=True, hits=7
 )
 
 
-@pytest.fixture(autouse=True)
-def shop() -> None:
-    make_cluster("shop", QuorumConfig())
+pytestmark = pytest.mark.usefixtures("shop")
 
 
 def test_links_are_shortened_and_effects_are_told_in_words(
@@ -43,15 +41,10 @@ def test_faults_are_listed_with_their_hits(kvctl: Command, monkeypatch: pytest.M
 def test_a_new_fault_prints_its_id_alone_in_a_pipe_and_names_who_does_not_answer(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked: list[object] = []
-
-    def partition(self: Network, groups: tuple[str, ...], *, for_s: float | None) -> Injected:
-        asked.extend([groups, for_s])
-        return Injected(CUT, ("n1",), ("n2",))
-
+    partition = Mock(return_value=Injected(CUT, ("n1",), ("n2",)))
     monkeypatch.setattr(Network, "partition", partition)
     outcome = kvctl("partition", "n1,n2", "n3,n4", "--for", "30s")
-    assert asked == [("n1,n2", "n3,n4"), 30.0]
+    partition.assert_called_once_with(("n1,n2", "n3,n4"), for_s=30.0)
     assert (outcome.code, outcome.text) == (0, "f3\n")
     assert "no answer from n2" in outcome.stderr
     assert "in no group, hence with all links: n5" in outcome.stderr
@@ -59,25 +52,11 @@ def test_a_new_fault_prints_its_id_alone_in_a_pipe_and_names_who_does_not_answer
     assert (document["told"], document["later"]) == (["n1"], ["n2"])
 
 
-@pytest.mark.parametrize(
-    ("options", "directions"),
-    [((), (True, True)), (("--in",), (True, False)), (("--out",), (False, True))],
-)
-def test_isolate_cuts_the_direction_asked_for(
-    kvctl: Command,
-    monkeypatch: pytest.MonkeyPatch,
-    options: tuple[str, ...],
-    directions: tuple[bool, bool],
-) -> None:
-    asked: list[tuple[bool, bool]] = []
-
-    def isolate(self: Network, nodes: list[str], **given: bool) -> Injected:
-        asked.append((given["inward"], given["outward"]))
-        return Injected(CUT, (), ())
-
-    monkeypatch.setattr(Network, "isolate", isolate)
-    assert kvctl("isolate", "n1", *options).code == 0
-    assert asked == [directions]
+@pytest.mark.parametrize(("option", "link"), [("--in", ["n2", "n1"]), ("--out", ["n1", "n2"])])
+def test_isolate_cuts_the_direction_asked_for(kvctl: Command, option: str, link: list[str]) -> None:
+    kvctl("isolate", "n1", option)
+    [fault] = kvctl("faults", "-o", "json").document["faults"]
+    assert link in fault["links"] and len(fault["links"]) == 4
 
 
 def test_heal_says_what_it_lifted_and_where_it_could_not_yet(
@@ -120,7 +99,7 @@ def test_a_wait_for_a_cluster_that_is_stopped_says_so_at_once(kvctl: Command) ->
     [("gossip",), ("hints",), ("handoff",), ("repair",), ("get", "k"), ("node", "changes")],
 )
 def test_what_asks_nodes_ends_with_5_when_none_answers(
-    kvctl: Command, arguments: tuple[str, ...], home: object
+    kvctl: Command, arguments: tuple[str, ...]
 ) -> None:
     create_keys(cluster_directory("shop").keys, ["n1", "n2", "n3", "n4", "n5"])
     outcome = kvctl(*arguments)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tempfile
 from pathlib import Path
-from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -73,8 +73,6 @@ def test_explain_needs_no_cluster_and_names_what_holds(kvctl: Command) -> None:
     assert (document["read_failures_tolerated"], document["write_failures_tolerated"]) == (2, 2)
     holds = {each["name"]: each["holds"] for each in document["guarantees"]}
     assert holds["read_your_writes"] is False
-    assert holds["one_side_writes"] is False
-    assert holds["acknowledged_writes_survive_a_lost_disk"] is False
     assert "R+W = 2 is not more than N = 3" in kvctl("config", "explain", "r=1", "w=1").text
 
 
@@ -118,34 +116,27 @@ def test_explain_says_at_which_level_the_guarantees_hold(kvctl: Command) -> None
 def test_settings_that_make_no_sense_are_refused(
     arguments: tuple[str, ...], message: str, kvctl: Command
 ) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     outcome = kvctl("config", *arguments)
     assert outcome.code == 2
     assert outcome.stderr.startswith(f"error: {message}")
 
 
-@given(quorums())
-def test_reads_see_writes_exactly_when_strict_quorums_overlap(quorum: QuorumConfig) -> None:
-    holds = {each.name: each.holds for each in explain(quorum).guarantees}
-    overlap = quorum.r + quorum.w > quorum.n
-    assert holds["read_your_writes"] == (overlap and quorum.mode == "strict")
-    assert holds["one_side_writes"] == (quorum.mode == "strict" and 2 * quorum.w > quorum.n)
-    assert holds["acknowledged_writes_survive_a_lost_disk"] == (quorum.w > 1)
-
-
 @given(quorums(), st.sampled_from(["os", "fsync"]))
-def test_failures_tolerated_are_what_a_quorum_leaves_over(
-    quorum: QuorumConfig, durability: str
-) -> None:
+def test_what_is_promised_follows_from_the_numbers(quorum: QuorumConfig, durability: str) -> None:
     explanation = explain(quorum, durability)
     assert explanation.read_failures_tolerated == quorum.n - quorum.r
     assert explanation.write_failures_tolerated == quorum.n - quorum.w
     holds = {each.name: each.holds for each in explanation.guarantees}
+    overlap = quorum.r + quorum.w > quorum.n
+    assert holds["read_your_writes"] == (overlap and quorum.mode == "strict")
+    assert holds["one_side_writes"] == (quorum.mode == "strict" and 2 * quorum.w > quorum.n)
+    assert holds["acknowledged_writes_survive_a_lost_disk"] == (quorum.w > 1)
     assert holds["acknowledged_writes_survive_power_loss"] == (durability == "fsync")
 
 
 def test_show_prints_the_configuration_the_cluster_uses(kvctl: Command) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     document = kvctl("config", "show", "-o", "json").document
     assert document["quorum"] == {"n": 3, "r": 2, "w": 2, "mode": "sloppy"}
     assert "nodes.n1.client_port\t7001" in kvctl("config", "show").text.splitlines()
@@ -154,18 +145,12 @@ def test_show_prints_the_configuration_the_cluster_uses(kvctl: Command) -> None:
 def test_set_passes_r_w_and_mode_on_and_reports_who_confirmed(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
-    asked: dict[str, Any] = {}
-
-    def change_settings(self: Cluster, wanted: dict[str, Any]) -> QuorumChange:
-        asked.update(wanted, name=self.name)
-        return QuorumChange(
-            quorum=QuorumConfig(3, 1, 3, "strict"), confirmed=("n1", "n2"), unconfirmed=("n3",)
-        )
-
-    monkeypatch.setattr(Cluster, "change_settings", change_settings)
+    make_cluster()
+    quorum = QuorumConfig(3, 1, 3, "strict")
+    change = Mock(return_value=QuorumChange(quorum, confirmed=("n1", "n2"), unconfirmed=("n3",)))
+    monkeypatch.setattr(Cluster, "change_settings", change)
     outcome = kvctl("config", "set", "r=1", "w=3", "mode=strict", "-o", "json")
-    assert asked == {"name": "shop", "quorum.r": "1", "quorum.w": "3", "quorum.mode": "strict"}
+    change.assert_called_once_with({"quorum.r": "1", "quorum.w": "3", "quorum.mode": "strict"})
     assert outcome.code == 1, "one node did not confirm"
     assert outcome.document["quorum"] == {"n": 3, "r": 1, "w": 3, "mode": "strict"}
     assert "n3 did not confirm" in outcome.stderr
@@ -192,7 +177,7 @@ def test_a_promise_about_reads_may_leave_out_earlier_writes(
 
 
 def test_get_prints_single_settings(kvctl: Command) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     assert kvctl("config", "get", "R", "timing.gossip_interval_ms").text == "2\n1000\n"
     assert kvctl("config", "get", "w", "-o", "json").document == {"name": "quorum.w", "value": 2}
 
@@ -200,7 +185,7 @@ def test_get_prints_single_settings(kvctl: Command) -> None:
 def test_what_nodes_read_at_their_start_is_written_down_if_all_else_is_right(
     kvctl: Command,
 ) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     change = ("config", "set", "timing.suspect_after_ms=6000")
     assert kvctl(*change, "r=4").code == 2
     assert kvctl("config", "get", "timing.suspect_after_ms").text != "6000\n"
@@ -209,7 +194,7 @@ def test_what_nodes_read_at_their_start_is_written_down_if_all_else_is_right(
 
 
 def test_what_no_node_reads_is_in_use_at_once(kvctl: Command) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     done = kvctl("config", "set", "autoscale.max=9")
     assert "autoscale.max is 9 now, not 8." in done.stderr
     assert "restart" not in done.stderr
@@ -223,7 +208,7 @@ def editor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     program.chmod(0o700)
     monkeypatch.setenv("VISUAL", str(program))
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    make_cluster()
     return saved
 
 

@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 from io import StringIO
-from typing import NoReturn
+from unittest.mock import Mock
 
 import pytest
 
 from kvctl.cluster.members.giving_up import Cost
 from kvctl.cluster.members.members import Members
-from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer, PlanAnswer, ShareChange
 from tests.cli.cli_run import Command
-from tests.cli.stopped_cluster import make_cluster
 from tests.unit.cluster.observe.test_changes import NAMES, answer
+
+pytestmark = pytest.mark.usefixtures("shop")
 
 
 @pytest.fixture
 def answers(monkeypatch: pytest.MonkeyPatch) -> dict[str, ChangesAnswer]:
     """What the nodes of a cluster say, to be changed."""
-    make_cluster("shop", QuorumConfig(3, 2, 2))
     said = {name: answer(name) for name in NAMES}
     commands = "kvctl.cluster.observe.node_commands"
     monkeypatch.setattr(f"{commands}.AdminConnections", lambda *_: StringIO())
@@ -73,7 +72,6 @@ GIVE_UP = ("node", "rm", "n1", "n3", "--lost")
 @pytest.fixture
 def begun(monkeypatch: pytest.MonkeyPatch) -> list[str | None]:
     """The changes that began, by the version asked for; giving members up costs the last copies."""
-    make_cluster("shop", QuorumConfig(3, 2, 2))
     versions: list[str | None] = []
 
     def begin(_: Members, __: object, *, version: str | None, timeout_s: float) -> PlanAnswer:
@@ -150,10 +148,7 @@ def test_a_node_that_runs_is_given_up_only_by_force(
 def test_who_interrupts_a_change_hears_that_it_goes_on_and_how_to_take_it_back(
     begun: list[str | None], kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def interrupted(*_: object, **__: object) -> NoReturn:
-        raise KeyboardInterrupt
-
-    monkeypatch.setattr(Members, "follow", interrupted)
+    monkeypatch.setattr(Members, "follow", Mock(side_effect=KeyboardInterrupt))
     outcome = kvctl("node", "add")
     assert outcome.code == 130
     assert "interrupted; the change goes on. kvctl node changes --watch" in outcome.stderr

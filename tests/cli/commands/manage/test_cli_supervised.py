@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, call
 
 import msgspec
 import pytest
@@ -28,27 +29,22 @@ from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.status import NodeSnapshot
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
-from tests.cli.stopped_cluster import make_cluster
 from tests.node_statuses import node_status
 
 CONFIG = ClusterConfig(nodes=(NodeSpec("n1"),), quorum=QuorumConfig(1, 1, 1))
-Calls = list[tuple[str, tuple[Any, ...], dict[str, Any]]]
-Supervised = Callable[[str, Any], Calls]
+Supervised = Callable[[str, Any], Mock]
+
+pytestmark = pytest.mark.usefixtures("shop")
 
 
 @pytest.fixture
 def supervised(monkeypatch: pytest.MonkeyPatch) -> Supervised:
-    """`supervised("kill", result)`: what the cluster shop answers; returns the calls it gets."""
-    calls: Calls = []
-    make_cluster("shop", QuorumConfig(3, 2, 2))
+    """`supervised("kill", result)`: what the cluster answers; returns what it is asked."""
 
-    def script(method: str, result: Any) -> Calls:
-        def answer(self: Cluster | Home, *arguments: Any, **options: Any) -> Any:
-            calls.append((method, arguments, options))
-            return result
-
-        monkeypatch.setattr(Cluster if hasattr(Cluster, method) else Home, method, answer)
-        return calls
+    def script(method: str, result: Any) -> Mock:
+        asked = Mock(return_value=result)
+        monkeypatch.setattr(Cluster if hasattr(Cluster, method) else Home, method, asked)
+        return asked
 
     return script
 
@@ -69,7 +65,7 @@ def test_up_passes_on_what_is_asked_for_and_tells_what_came_of_it(
     supervised: Supervised, kvctl: Command, tmp_path: Path
 ) -> None:
     told = {"announcements": ("one node: R=1, W=1.",), "warnings": ("n1 takes no writes.",)}
-    calls = supervised("up", up_report(created=True, started=("n1",), seconds=0.5, **told))
+    asked = supervised("up", up_report(created=True, started=("n1",), seconds=0.5, **told))
     file = tmp_path / "c.toml"
     file.write_text('[quorum]\nn = 1\nr = 1\nw = 1\n[[nodes]]\nname = "n1"\n')
     made = f"up --config {file} --replicas 1 --ephemeral --ttl 10m --no-wait -o json"
@@ -80,16 +76,16 @@ def test_up_passes_on_what_is_asked_for_and_tells_what_came_of_it(
     kvctl("up", "--dc", "a=3,b=2", "--replicas", "a=3,b=1", "--capacity", "n1=2.5")
     own = UpOptions(replicas=1, config=CONFIG, ephemeral=True, ttl_s=600.0)
     centers = UpOptions(dc={"a": 3, "b": 2}, dc_replicas={"a": 3, "b": 1}, capacity={"n1": 2.5})
-    assert [call[1:] for call in calls] == [((own,), {"wait": False}), ((centers,), {"wait": True})]
+    assert asked.mock_calls == [call(own, wait=False), call(centers, wait=True)]
 
 
 def test_up_without_options_leaves_everything_as_it_is(
     supervised: Supervised, kvctl: Command
 ) -> None:
     report = up_report(created=False, started=(), seconds=0.1)
-    calls = supervised("up", report)
+    asked = supervised("up", report)
     outcome = kvctl("up")
-    assert calls[0][1] == (UpOptions(),)
+    assert asked.call_args.args == (UpOptions(),)
     assert outcome.stdout == b""
     assert outcome.stderr == "cluster default: 1 node, all of them ran already.\n"
     supervised("up", msgspec.structs.replace(report, ends_in_s=89.6))  # by an earlier --ttl
@@ -97,33 +93,24 @@ def test_up_without_options_leaves_everything_as_it_is(
 
 
 def test_up_in_the_foreground_ends_with_130_when_interrupted(
-    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+    supervised: Supervised, kvctl: Command
 ) -> None:
-    def interrupted(_: Cluster) -> None:
-        raise KeyboardInterrupt
-
-    report = up_report(created=True, started=("n1",), seconds=1.0)
-    monkeypatch.setattr(Cluster, "up", lambda *_, **__: report)
-    monkeypatch.setattr(Cluster, "running_pids", interrupted)
-    downs: list[str] = []
-    monkeypatch.setattr(Cluster, "down", lambda self: downs.append(self.name))
+    supervised("up", up_report(created=True, started=("n1",), seconds=1.0))
+    supervised("running_pids", {}).side_effect = KeyboardInterrupt
+    down = supervised("down", None)
     outcome = kvctl("up", "--fg")
     assert outcome.code == 130
     assert "Ctrl-C stops the cluster." in outcome.stderr
-    assert downs == ["default"]
+    down.assert_called_once_with()
 
 
 def test_down_reports_what_it_did(supervised: Supervised, kvctl: Command) -> None:
     report = DownDocument("shop", stopped=["n1"], killed=["n2"], purged=True)
-    calls = supervised("down", report)
+    asked = supervised("down", report)
     outcome = kvctl("down", "-c", "shop", "--purge", "-o", "json")
-    assert calls[0][1:] == ((), {"purge": True, "grace_s": 10.0})
-    assert outcome.document == {
-        "cluster": "shop",
-        "stopped": ["n1"],
-        "killed": ["n2"],
-        "purged": True,
-    }
+    asked.assert_called_once_with(purge=True, grace_s=10.0)
+    told = {"cluster": "shop", "stopped": ["n1"], "killed": ["n2"], "purged": True}
+    assert outcome.document == told
     assert "had to be killed: n2" in outcome.stderr
 
 
@@ -145,9 +132,9 @@ def test_commands_on_nodes_ask_the_cluster_for_just_that(
     line: str, nodes: str, options: dict[str, Any], supervised: Supervised, kvctl: Command
 ) -> None:
     method = line.split(maxsplit=1)[0]
-    calls = supervised(method, ("n1",))
+    asked = supervised(method, ("n1",))
     assert kvctl(*line.split(), "-c", "shop")[:2] == (0, b"n1\n")
-    assert calls == [(method, tuple(nodes.split()), options)]
+    asked.assert_called_once_with(*nodes.split(), **options)
 
 
 def test_status_has_the_promised_fields_and_the_exit_code_of_health(
@@ -205,7 +192,6 @@ def test_a_node_that_does_not_run_is_said_not_to(
 
 
 def test_autoscaling_is_told_in_sentences_and_a_pipe_gets_the_fields(kvctl: Command) -> None:
-    make_cluster("shop", QuorumConfig(3, 2, 2))
     off = kvctl("autoscale", "status", terminal=True).text
     assert off == "autoscaling is off; kvctl autoscale on switches it on.\n"
     directory, config = open_cluster()
@@ -232,15 +218,8 @@ def test_watching_prints_a_document_each_time_until_it_is_interrupted(
     supervised: Supervised, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     supervised("status", status_of(node_status("n1", "up")))
-    naps = iter((None, None))
-
-    def instead_of_sleeping(seconds: float) -> None:
-        try:
-            next(naps)
-        except StopIteration as error:
-            raise KeyboardInterrupt from error
-
-    monkeypatch.setattr("kvctl.cli.commands.observe.status.time.sleep", instead_of_sleeping)
+    naps = Mock(side_effect=[None, None, KeyboardInterrupt])
+    monkeypatch.setattr("kvctl.cli.commands.observe.status.time.sleep", naps)
     outcome = kvctl("status", "--watch", "-o", "jsonl")
     assert outcome.code == 130
     assert [line["cluster"] for line in outcome.lines] == ["shop"] * 3
@@ -253,23 +232,19 @@ def test_ls_lists_clusters(supervised: Supervised, kvctl: Command) -> None:
 
 
 def test_doctor_fails_while_something_is_wrong(supervised: Supervised, kvctl: Command) -> None:
-    supervised("doctor", [])
+    doctor = supervised("doctor", [])
     assert kvctl("doctor").code == 0
     finding = DoctorFinding(kind="orphan", subject="n1", message="is left over.", fix="kills it")
-    calls = supervised("doctor", [finding])
-    outcome = kvctl("doctor")
-    assert (outcome.code, outcome.text) == (1, "orphan\tn1\tis left over.\t--fix: kills it\n")
-    supervised(
-        "doctor", [DoctorFinding(kind="o", subject="n1", message="m.", fix="killed it", fixed=True)]
-    )
+    doctor.return_value = [finding]
+    assert kvctl("doctor")[:2] == (1, b"orphan\tn1\tis left over.\t--fix: kills it\n")
+    doctor.return_value = [msgspec.structs.replace(finding, fixed=True)]
     assert kvctl("doctor", "--fix").code == 0
-    assert [options for _, _, options in calls] == [{"fix": False}, {"fix": False}, {"fix": True}]
+    assert doctor.mock_calls == [call(fix=False), call(fix=False), call(fix=True)]
 
 
 def test_a_rolling_restart_waits_for_convergence_around_each_node(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    make_cluster("shop", QuorumConfig())
     done: list[object] = []
     monkeypatch.setattr(Cluster, "wait", lambda _, condition, **__: done.append(condition))
     monkeypatch.setattr(
@@ -283,22 +258,15 @@ def test_a_rolling_restart_waits_for_convergence_around_each_node(
     assert len(done) == 5  # nothing was stopped for a name that nobody has
 
 
-def test_an_interrupted_start_says_what_runs(
-    kvctl: Command, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    make_cluster("shop", QuorumConfig())
-
-    def interrupted(*_: Any, **__: Any) -> None:
-        raise KeyboardInterrupt
-
-    monkeypatch.setattr(Cluster, "up", interrupted)
-    monkeypatch.setattr(Cluster, "running_pids", lambda *_: {"n1": 7})
-    monkeypatch.setattr(Cluster, "stopping", lambda *_: set())
+def test_an_interrupted_start_says_what_runs(supervised: Supervised, kvctl: Command) -> None:
+    for method in ("up", "restart"):
+        supervised(method, None).side_effect = KeyboardInterrupt
+    supervised("running_pids", {"n1": 7})
+    supervised("stopping", set())
     outcome = kvctl("up", "-c", "shop")
     assert outcome.code == 130
     assert outcome.stderr.startswith(
         "interrupted: n1 runs, n2, n3, n4, n5 do not run. kvctl -c shop up starts"
     )
-    monkeypatch.setattr(Cluster, "restart", interrupted)
-    monkeypatch.setattr(Cluster, "stopping", lambda *_: {"n1"})
+    supervised("stopping", {"n1"})
     assert "n1 is stopping, n2" in kvctl("restart", "n1", "-c", "shop").stderr

@@ -13,7 +13,7 @@ import pytest
 
 from kvctl.cli.commands.observe import logs
 from kvctl.cluster.observe import node_files
-from kvctl.cluster_directory import cluster_directory, open_cluster
+from kvctl.cluster_directory import ClusterDirectory, open_cluster
 from kvctl.output.text.rotated_lines import RotatedLines
 from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
@@ -27,29 +27,34 @@ def event(at: int, node: str, kind: str, **fields: object) -> bytes:
 
 
 @pytest.fixture
-def nodes() -> Path:
+def nodes(shop: ClusterDirectory) -> Path:
     """The directories of a cluster's nodes, with nothing in them."""
-    make_cluster("shop", QuorumConfig(3, 2, 2))
-    directory = cluster_directory("shop")
-    for number in range(1, 6):
-        directory.node(f"n{number}").mkdir(parents=True)
-    return directory.path / "nodes"
+    for name in shop.load().names:
+        shop.node(name).mkdir(parents=True)
+    return shop.path / "nodes"
 
 
-def test_events_of_several_nodes_are_merged_by_time(nodes: Path, kvctl: Command) -> None:
+def test_events_of_several_nodes_are_merged_by_time_and_filtered(
+    nodes: Path, kvctl: Command
+) -> None:
     (nodes / "n1" / "events.jsonl.1").write_bytes(event(10, "n1", "copy_lost", key="k"))
     (nodes / "n1" / "events.jsonl").write_bytes(event(30, "n1", "member_down", keys=["other"]))
     (nodes / "n2" / "events.jsonl").write_bytes(
         event(20, "n2", "sibling_created", key="k") + b'{"torn":'
     )
-    lines = kvctl("events", "-o", "jsonl").lines
-    assert [(line["at"], line["node"], line["kind"]) for line in lines] == [
-        (10, "n1", "copy_lost"),
-        (20, "n2", "sibling_created"),
-        (30, "n1", "member_down"),
-    ]
-    text = kvctl("events").text.splitlines()
-    assert text[0].endswith("n1  copy_lost  key=k")
+
+    def kinds(*arguments: str) -> list[str]:
+        return [line["kind"] for line in kvctl("events", "-o", "jsonl", *arguments).lines]
+
+    assert kinds() == ["copy_lost", "sibling_created", "member_down"]
+    assert kvctl("events").text.splitlines()[0].endswith("n1  copy_lost  key=k")
+    assert kinds("--key", "k") == ["copy_lost", "sibling_created"]
+    assert kinds("--node", "n2") == ["sibling_created"]
+    assert kinds("--kind", "member_down,sibling_created") == ["sibling_created", "member_down"]
+    assert kinds("-n", "1") == kinds("--key", "other") == ["member_down"]
+    assert kinds("--key", "nobody's") == []
+    assert kvctl("events", "--node", "n9").code == 2
+    assert kvctl("events", "--key", "").code == 2  # a variable that is not set
 
 
 def test_a_terminal_leaves_out_comparisons_that_found_nothing_unless_they_are_asked_for(
@@ -132,31 +137,13 @@ def test_no_file_is_left_open(
 
 
 def test_a_data_center_names_all_its_nodes(kvctl: Command) -> None:
-    make_cluster("far", QuorumConfig(5, 3, 3), dc="aaabb")
+    far = make_cluster("far", QuorumConfig(5, 3, 3), dc="aaabb")
     for name in ("n3", "n4", "n5"):
-        directory = cluster_directory("far").node(name)
+        directory = far.node(name)
         directory.mkdir(parents=True)
         (directory / "events.jsonl").write_bytes(event(int(name[1]), name, "member_down"))
     lines = kvctl("events", "--node", "@b", "-o", "jsonl").lines
     assert [line["node"] for line in lines] == ["n4", "n5"]
-
-
-def test_events_are_filtered_by_key_node_and_kind(nodes: Path, kvctl: Command) -> None:
-    (nodes / "n1" / "events.jsonl").write_bytes(
-        event(10, "n1", "copy_lost", key="k") + event(30, "n1", "member_down", keys=["other"])
-    )
-    (nodes / "n2" / "events.jsonl").write_bytes(event(20, "n2", "sibling_created", key="k"))
-
-    def kinds(*arguments: str) -> list[str]:
-        return [line["kind"] for line in kvctl("events", "-o", "jsonl", *arguments).lines]
-
-    assert kinds("--key", "k") == ["copy_lost", "sibling_created"]
-    assert kinds("--node", "n2") == ["sibling_created"]
-    assert kinds("--kind", "member_down,sibling_created") == ["sibling_created", "member_down"]
-    assert kinds("-n", "1") == kinds("--key", "other") == ["member_down"]
-    assert kvctl("events", "--node", "n9").code == 2
-    assert kinds("--key", "nobody's") == []
-    assert kvctl("events", "--key", "").code == 2  # a variable that is not set
 
 
 def test_log_lines_are_merged_and_a_continuation_stays_with_its_line(
@@ -193,7 +180,7 @@ def test_following_prints_what_comes_until_it_is_interrupted(
         with path.open("ab") as file:
             file.write(following)
 
-    monkeypatch.setattr("kvctl.cli.commands.observe.logs.pause_while_read", instead_of_sleeping)
+    monkeypatch.setattr(logs, "pause_while_read", instead_of_sleeping)
     outcome = kvctl("events", "-f", "--tail", "0", "-o", "jsonl")
     assert outcome.code == 130
     assert [line["kind"] for line in outcome.lines] == ["new", "newer"]

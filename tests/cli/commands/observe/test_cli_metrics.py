@@ -10,6 +10,7 @@ from http.client import HTTPConnection, HTTPResponse
 from itertools import combinations
 from math import inf
 from threading import Thread
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -29,7 +30,7 @@ from kvctl.cluster.observe.open_metrics import (
     exposition,
 )
 from kvctl_node.config import QuorumConfig
-from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
+from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.runtime.open_files import allow_connections
 from tests.cli.cli_run import Command
@@ -106,7 +107,7 @@ def test_each_reader_gets_the_format_it_asks_for(accept: str, form: TextFormat) 
 
 
 def test_an_address_that_is_not_ours_is_refused(kvctl: Command) -> None:
-    make_cluster("shop", QuorumConfig())
+    make_cluster()
     refused = kvctl("metrics", "--listen", "a..b:0")
     assert refused.code == 2 and "no address of this machine" in refused.stderr
 
@@ -148,12 +149,10 @@ def serve() -> Iterator[Serve]:
 
 
 def fetch(server: ScrapeServer, path: str = "/metrics", **headers: str) -> tuple[HTTPResponse, str]:
-    connection = HTTPConnection("127.0.0.1", server.server_address[1], timeout=10)
-    connection.request("GET", path, headers=headers)
-    response = connection.getresponse()
-    text = response.read().decode()
-    connection.close()
-    return response, text
+    with closing(HTTPConnection("127.0.0.1", server.server_address[1], timeout=10)) as connection:
+        connection.request("GET", path, headers=headers)
+        response = connection.getresponse()
+        return response, response.read().decode()
 
 
 def test_a_scrape_gets_the_figures_of_that_moment(serve: Serve) -> None:
@@ -223,11 +222,7 @@ def test_pages_of_other_sites_and_bad_requests_learn_nothing(
 
 
 def test_a_cluster_that_is_gone_is_an_error_with_its_reason(serve: Serve) -> None:
-    def collect(form: TextFormat, patience_s: float) -> str:
-        error: StoreError = UnavailableError("there is no cluster.")
-        raise error
-
-    response, text = fetch(serve(collect))
+    response, text = fetch(serve(Mock(side_effect=UnavailableError("there is no cluster."))))
     assert (response.status, text) == (503, "there is no cluster.\n")
 
 

@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from kvctl.errors import ClusterUnreachableError
-from kvctl_node.config import QuorumConfig
+from kvctl.output.terminal.output import one_line
 from tests.cli.cli_run import Command
-from tests.cli.stopped_cluster import make_cluster
+from tests.cli.hostile_keys import ESCAPES, NEW_LINE, assert_harmless
 
 
 @pytest.fixture(autouse=True)
-def stopped_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+def unanswering(shop: object, monkeypatch: pytest.MonkeyPatch) -> None:
     """A cluster of five nodes of which none answers."""
-    make_cluster("shop", QuorumConfig(3, 2, 2))
-
-    def unreachable(*_: object, **__: object) -> None:
-        raise ClusterUnreachableError("no node answers.")
-
-    monkeypatch.setattr("kvctl.connect", unreachable)
+    refusal = ClusterUnreachableError("no node answers.")
+    monkeypatch.setattr("kvctl.connect", Mock(side_effect=refusal))
 
 
 def test_ring_shares_add_up_and_meet_their_targets(kvctl: Command) -> None:
@@ -55,9 +53,15 @@ def test_without_binds_each_stand_in_to_the_owner_it_stands_for(kvctl: Command) 
     assert drawn.rstrip().endswith(f"{first_fallback} (for {gone}), {stays}, {last}")
 
 
-def test_several_keys_are_one_line_each(kvctl: Command) -> None:
-    assert [line["key"] for line in kvctl("where", "a", "b", "-o", "jsonl").lines] == ["a", "b"]
-    assert len(kvctl("where", "a", "b").text.splitlines()) == 2
+def test_several_keys_are_one_line_each_whatever_is_in_them(kvctl: Command) -> None:
+    keys = [NEW_LINE, ESCAPES]
+    assert [line["key"] for line in kvctl("where", *keys, "-o", "jsonl").lines] == keys
+    for terminal in (False, True):
+        outcome = kvctl("where", *keys, "--no-color", terminal=terminal)
+        assert_harmless(outcome)
+        first, second = outcome.text.splitlines()[1 if terminal else 0 :]
+        assert first.startswith(one_line(NEW_LINE.encode()))
+        assert second.startswith(one_line(ESCAPES.encode()))
 
 
 def test_a_node_nobody_has_is_refused(kvctl: Command) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.cli.commands.data.versions import clock_in_words, dot_in_words
 from kvctl.cli.commands.observe.explanations import (
@@ -26,9 +27,7 @@ from kvctl.output.documents.cluster import (
     RingDocument,
 )
 from kvctl_node.ownership.topology.founding import founding_map
-from kvctl_node.protocol.admin_messages import (
-    ComparisonRow,
-)
+from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.cli.commands.manage.test_cli_supervised import status_of
@@ -127,6 +126,11 @@ def test_siblings_are_named_with_the_command_that_tells_their_story() -> None:
     assert list(explain_siblings({}, 0))[-1] == "here, no key has siblings."
 
 
+PAIR = ComparisonRow(
+    a="n1", b="n2", state="repaired", partitions=8, bytes=90, full_copy_bytes=10_000
+)
+
+
 @pytest.mark.parametrize(
     ("state", "leaves", "keys", "repaired", "expected"),
     [
@@ -141,18 +145,8 @@ def test_siblings_are_named_with_the_command_that_tells_their_story() -> None:
 def test_a_pair_says_who_mended_what_differed(
     state: str, leaves: int, keys: int, repaired: int, expected: str
 ) -> None:
-    row = ComparisonRow(
-        a="n1",
-        b="n2",
-        partitions=8,
-        leaves_differing=leaves,
-        keys_differing=keys,
-        keys_repaired=repaired,
-        bytes=90,
-        full_copy_bytes=10_000,
-        state=state,
-    )
-    _, told = explain_pairs([row])
+    differing = {"leaves_differing": leaves, "keys_differing": keys, "keys_repaired": repaired}
+    _, told = explain_pairs([replace(PAIR, state=state, **differing)])
     assert expected in told
     assert told.endswith("99.1% saved.")
 
@@ -170,16 +164,8 @@ def test_a_pair_says_who_mended_what_differed(
 def test_a_few_small_keys_that_cost_much_are_explained(
     keys: int, size_bytes: int, full_copy_bytes: int, explained: bool
 ) -> None:
-    row = ComparisonRow(
-        a="n1",
-        b="n2",
-        leaves_differing=keys,
-        keys_differing=keys,
-        bytes=size_bytes,
-        full_copy_bytes=full_copy_bytes,
-        state="repaired",
-    )
-    *_, told = explain_pairs([row])
+    row = replace(PAIR, leaves_differing=keys, keys_differing=keys)
+    *_, told = explain_pairs([replace(row, bytes=size_bytes, full_copy_bytes=full_copy_bytes)])
     assert told.startswith("why so much for so few keys: ") == explained
 
 
