@@ -123,12 +123,11 @@ def statements(node: ast.AST, *, for_types: bool = False) -> Iterator[ast.AST]:
 
 
 @cache
-def imports_of(path: Path) -> frozenset[str]:
+def imports_of(path: Path, *, for_types: bool = False) -> frozenset[str]:
     """Every module a file may import when it runs, with the names taken from it appended."""
-    tree = tree_of(path)
     package = module_parts(path)
     found: set[str] = set()
-    for node in statements(tree):
+    for node in statements(tree_of(path), for_types=for_types):
         if isinstance(node, ast.Import):
             found.update(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -148,16 +147,9 @@ def type_imports(package: str) -> dict[str, set[str]]:
     known = {module_name(path): path for path in sources(package)}
     imported: dict[str, set[str]] = {}
     for name, path in known.items():
-        imported[name] = set()
-        for node in statements(tree_of(path), for_types=True):
-            if isinstance(node, ast.ImportFrom) and node.module:
-                for alias in node.names:
-                    whole = f"{node.module}.{alias.name}"
-                    imported[name].add(whole if whole in known else node.module)
-            elif isinstance(node, ast.Import):
-                imported[name].update(alias.name for alias in node.names)
-        imported[name] &= known.keys()
-        imported[name] -= OFFERED_LATE.get(name, set())
+        taken = imports_of(path, for_types=True)
+        modules = {one if one in known else one.rpartition(".")[0] for one in taken}
+        imported[name] = (modules & known.keys()) - OFFERED_LATE.get(name, set())
     return imported
 
 
@@ -307,6 +299,16 @@ def test_the_checkers_know_neither_clusters_nor_clients() -> None:
     ]
     assert imports_into(pure, "kvctl", "kvctl_node", but=allowed) == []
     assert imports_into(pure, *beside) == []
+
+
+def test_the_model_of_the_dashboard_knows_no_screen_and_reads_no_clock() -> None:
+    """Not for types either. Only the live feed touches the world; a diagram only writes times."""
+    allowed = {"live_feed": "zmq", "process_lookup": "time", "space_time": "time"}
+    screens = {"textual", "rich", "typer", "kvctl.dashboard.tui", "kvctl.cli"}
+    for path in sources("kvctl/dashboard/view"):
+        unwanted = {*screens, "threading", "time", "zmq"} - {allowed.get(path.stem)}
+        for module in imports_of(path, for_types=True):
+            assert not any(is_within(module, one) for one in unwanted), (path, module)
 
 
 def test_what_kvctl_uses_for_keys_stays_small() -> None:

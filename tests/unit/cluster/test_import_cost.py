@@ -31,6 +31,8 @@ def modules_after(statement: str) -> set[str]:
         ("kvctl.cluster_directory", ("zmq", "sqlite3", "platformdirs")),
         ("kvctl.client", ("multiprocessing", "rich", "secrets", "sqlite3", "subprocess")),
         ("kvctl.pytest_plugin", (*NODE, "kvctl.errors")),
+        ("kvctl.dashboard.view.picture.reduce", ("rich", "zmq")),
+        ("kvctl.dashboard.view.questions.quorum_outlook", ("rich", "zmq")),
         ("kvctl_node.node_process", ("kvctl",)),
     ],
 )
