@@ -125,7 +125,9 @@ class FakeReader:
 class Dashboard:
     """An application under test."""
 
-    def __init__(self, app: KvctlApp, pilot: Pilot[None], cluster: FakeCluster, feed: Feed) -> None:
+    def __init__(
+        self, app: KvctlApp, pilot: Pilot[None], cluster: FakeCluster, feed: Feed | None
+    ) -> None:
         self.app = app
         self.pilot = pilot
         self.cluster = cluster
@@ -278,10 +280,22 @@ def run_dashboard(
         used_mark=used_mark,
     )
 
+    run_app(scenario, app, size, cluster, source)
+
+
+def run_app(
+    scenario: Callable[[Dashboard], Awaitable[None]],
+    app: KvctlApp,
+    size: tuple[int, int] = (120, 40),
+    cluster: FakeCluster | None = None,
+    feed: Feed | None = None,
+) -> None:
+    """Run a scenario against this application, such as the lab's."""
+
     async def run() -> None:
         async with app.run_test(size=size) as pilot, quick(pilot):
             await app.load_rest()
-            dashboard = Dashboard(app, pilot, cluster, source)
+            dashboard = Dashboard(app, pilot, cluster or FakeCluster(), feed)
             await dashboard.settle()
             await scenario(dashboard)
 
@@ -297,15 +311,3 @@ def assert_snapshot(name: str, text: str) -> None:
         path.write_text(text + "\n", encoding="utf-8")
     assert path.exists(), f"no snapshot {name}; UPDATE_SNAPSHOTS=1 makes it"
     assert text + "\n" == path.read_text(encoding="utf-8"), f"{name} differs"
-
-
-__all__ = [
-    "NAMES",
-    "NOW_MS",
-    "Dashboard",
-    "FakeCluster",
-    "FakeReader",
-    "assert_snapshot",
-    "quick",
-    "run_dashboard",
-]

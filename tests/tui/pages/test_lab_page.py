@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
 
 import pytest
@@ -10,9 +9,8 @@ from textual.events import Key
 
 from kvctl.lab.screen.lab_app import LabApp
 from kvctl.lab.screen.lab_page import MESSAGES_SHOWN
-from kvctl.lab.screen.lab_view import LabFeed
 from kvctl.lab.steps.run import Run
-from tests.tui.dashboard_pilot import Dashboard, FakeCluster, quick
+from tests.tui.dashboard_pilot import Dashboard, run_app
 
 
 def in_lab(
@@ -20,16 +18,7 @@ def in_lab(
 ) -> None:
     """Open a lab and play a scenario in it."""
     run = Run()
-    app = LabApp(run, paints_per_s=0)
-
-    async def play() -> None:
-        async with app.run_test(size=size) as pilot, quick(pilot):
-            await app.load_rest()
-            dashboard = Dashboard(app, pilot, FakeCluster(), LabFeed(run))
-            await dashboard.settle()
-            await scenario(dashboard, run)
-
-    asyncio.run(play())
+    run_app(lambda lab: scenario(lab, run), LabApp(run, paints_per_s=0), size)
 
 
 def test_keys_are_steps_on_every_page_and_can_be_taken_back() -> None:

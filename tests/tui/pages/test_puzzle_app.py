@@ -2,39 +2,33 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import Progress
 from kvctl.lab.puzzles.puzzle import puzzle_named
-from kvctl.lab.screen.lab_view import LabFeed
 from kvctl.lab.screen.puzzle_app import PuzzleApp
-from tests.tui.dashboard_pilot import Dashboard, FakeCluster, quick
+from tests.tui.dashboard_pilot import Dashboard, run_app
 
 
 def test_a_puzzle_is_solved_on_the_dashboard(tmp_path: Path) -> None:
     attempt = Attempt(puzzle_named("two-siblings"))
     app = PuzzleApp(attempt, Progress(tmp_path), paints_per_s=0)
 
-    async def play() -> None:
-        async with app.run_test(size=(120, 40)) as pilot, quick(pilot):
-            await app.load_rest()
-            lab = Dashboard(app, pilot, FakeCluster(), LabFeed(attempt.run))
-            await lab.settle()
-            app.run_command("hint")
-            app.run_command("put cart apples --blind")
-            assert attempt.run.lines == [], "that is not allowed here"
-            for step in ("put cart apples --via n1", "put cart pears --via n2", "settle"):
-                assert app.story is not None
-                assert "Not yet: " in app.story.lines[-1].plain
-                app.run_command(step)
-            assert "Solved: " in app.story.lines[-2].plain
-            app.action_undo()
-            await lab.settle()
+    async def scenario(lab: Dashboard) -> None:
+        app.run_command("hint")
+        app.run_command("put cart apples --blind")
+        assert attempt.run.lines == [], "that is not allowed here"
+        for step in ("put cart apples --via n1", "put cart pears --via n2", "settle"):
+            assert app.story is not None
             assert "Not yet: " in app.story.lines[-1].plain
+            app.run_command(step)
+        assert "Solved: " in app.story.lines[-2].plain
+        app.action_undo()
+        await lab.settle()
+        assert "Not yet: " in app.story.lines[-1].plain
 
-    asyncio.run(play())
+    run_app(scenario, app)
     past = Progress(tmp_path).of("two-siblings")
     assert past.hints == 1
     assert len(past.solution) == 3
