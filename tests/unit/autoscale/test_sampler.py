@@ -29,23 +29,10 @@ def processors(monkeypatch: pytest.MonkeyPatch) -> dict[str, float]:
 
 def status(requests: int, cpu_s: float, **of_n2: Any) -> ClusterStatus:
     """Three nodes that did as much each; `of_n2` holds of n2."""
-    snapshot = NodeSnapshot(
-        nonce="a",
-        cpu_s=cpu_s,
-        transport=TransportSnapshot(clients=TrafficSnapshot(messages_in=requests)),
-    )
-    usual: dict[str, Any] = {
-        **{"state": "up", "endpoint": "", "zone": "", "capacity": 1.0, "share": 0.3},
-        **{"hints": 0, "snapshot": snapshot},
-    }
-    return ClusterStatus(
-        cluster="shop",
-        quorum=QuorumConfig(3, 2, 2, "sloppy"),
-        epoch=4,
-        nodes=tuple(
-            node_status(name, **{**usual, **(of_n2 if name == "n2" else {})}) for name in NAMES
-        ),
-    )
+    transport = TransportSnapshot(clients=TrafficSnapshot(messages_in=requests))
+    usual = {"hints": 0, "snapshot": NodeSnapshot(nonce="a", cpu_s=cpu_s, transport=transport)}
+    nodes = [node_status(name, **usual | (of_n2 if name == "n2" else {})) for name in NAMES]
+    return ClusterStatus(cluster="shop", quorum=QuorumConfig(), epoch=4, nodes=tuple(nodes))
 
 
 QUIET: dict[str, ChangesAnswer] = {name: answer(name) for name in NAMES}

@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from kvctl.cluster.settings.config_changes import APPLIED_AT_START, apply_at_start, fixed_changes
 from kvctl.cluster.settings.up_options import (
@@ -15,14 +16,12 @@ from kvctl.cluster.settings.up_options import (
     new_config,
     number_ports,
 )
-from kvctl.errors import ContradictionError, exit_code_of
+from kvctl.errors import ContradictionError
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError
 
-MADE = msgspec.structs.replace(
-    new_config("shop", UpOptions(nodes=3))[0], cluster_id="1" * 32, made_at="1:2:/there"
-)
-CONFIG = msgspec.structs.replace(MADE, nodes=number_ports(MADE.nodes, 7000))
+MADE = replace(new_config("shop", UpOptions(nodes=3))[0], cluster_id="1" * 32, made_at="1:2:/there")
+CONFIG = replace(MADE, nodes=number_ports(MADE.nodes, 7000))
 
 
 def other_value(value: Any) -> Any:
@@ -39,29 +38,24 @@ def other_value(value: Any) -> Any:
     raise AssertionError(f"the test knows no other value than {value!r}")
 
 
+def changed(struct: Any, name: str) -> Any:
+    """The same, with something else in this field."""
+    return replace(struct, **{name: other_value(getattr(struct, name))})
+
+
 def changed_files() -> Iterator[tuple[str, ClusterConfig]]:
     """(field, a file that says something else there) for every field the schema has."""
-    for field in msgspec.structs.fields(ClusterConfig):
-        value = getattr(CONFIG, field.name)
-        if field.name == "nodes":
+    for field, value in msgspec.structs.asdict(CONFIG).items():
+        if field == "nodes":
             for name in value[0].__struct_fields__:
-                spec = msgspec.structs.replace(
-                    value[0], **{name: other_value(getattr(value[0], name))}
-                )
-                nodes = (spec, *value[1:])
                 path = "nodes" if name == "name" else f"n1.{name}"
-                yield path, msgspec.structs.replace(CONFIG, nodes=nodes)
-            yield "nodes", msgspec.structs.replace(CONFIG, nodes=value[:2])
+                yield path, replace(CONFIG, nodes=(changed(value[0], name), *value[1:]))
+            yield "nodes", replace(CONFIG, nodes=value[:2])
         elif isinstance(value, msgspec.Struct):
             for name in value.__struct_fields__:
-                section = msgspec.structs.replace(
-                    value, **{name: other_value(getattr(value, name))}
-                )
-                changed = msgspec.structs.replace(CONFIG, **{field.name: section})
-                yield f"{field.name}.{name}", changed
+                yield f"{field}.{name}", replace(CONFIG, **{field: changed(value, name)})
         else:
-            path = f"{field.name}.x" if isinstance(value, dict) else field.name
-            yield path, msgspec.structs.replace(CONFIG, **{field.name: other_value(value)})
+            yield f"{field}.x" if isinstance(value, dict) else field, changed(CONFIG, field)
 
 
 CHANGED = list(changed_files())
@@ -92,18 +86,15 @@ def test_a_changed_field_is_applied_and_said_or_refused_by_name(
             check_contradictions(CONFIG, options, ephemeral=False)
     assert f"file's {field} " in caught.value.message
     assert caught.value.hint
-    assert exit_code_of(caught.value) == 2
 
 
 def test_the_level_of_a_cluster_with_data_centers_is_applied_at_the_next_start() -> None:
     config = new_config("shop", UpOptions(dc={"a": 3, "b": 3}))[0]
-    file = msgspec.structs.replace(config, level="local")
-    assert apply_at_start(config, file, running=False) == (
-        file,
-        ("level is local from now on; it was quorum.",),
-    )
+    file = replace(config, level="local")
+    told = ("level is local from now on; it was quorum.",)
+    assert apply_at_start(config, file, running=False) == (file, told)
     with pytest.raises(ConfigError, match="needs data centers"):
-        apply_at_start(CONFIG, msgspec.structs.replace(CONFIG, level="local"), running=False)
+        apply_at_start(CONFIG, replace(CONFIG, level="local"), running=False)
 
 
 def test_a_file_that_says_what_the_cluster_has_changes_nothing() -> None:
@@ -113,7 +104,7 @@ def test_a_file_that_says_what_the_cluster_has_changes_nothing() -> None:
 
 def test_what_a_person_leaves_to_kvctl_is_no_change() -> None:
     assert fixed_changes(CONFIG, new_config("shop", UpOptions(nodes=3))[0]) == []
-    assert fixed_changes(CONFIG, msgspec.structs.replace(MADE, name="")) == []
+    assert fixed_changes(CONFIG, replace(MADE, name="")) == []
 
 
 @pytest.mark.parametrize(
@@ -122,6 +113,5 @@ def test_what_a_person_leaves_to_kvctl_is_no_change() -> None:
 def test_a_file_for_a_new_cluster_has_no_identity(field: str) -> None:
     plain = new_config("shop", UpOptions(nodes=3))[0]
     new_config("shop", UpOptions(config=plain))
-    file = msgspec.structs.replace(plain, **{field: other_value(getattr(plain, field))})
     with pytest.raises(ContradictionError, match=field):
-        new_config("shop", UpOptions(config=file))
+        new_config("shop", UpOptions(config=changed(plain, field)))

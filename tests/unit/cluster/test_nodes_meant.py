@@ -118,9 +118,8 @@ def test_a_fault_whose_one_side_has_left_holds_nobody_up(
 def test_python_takes_groups_of_nodes_as_lists_or_in_the_words_of_the_command_line(
     network: Network, groups: tuple[str | list[str], ...]
 ) -> None:
-    assert set(network.partition(groups).fault.links) == both_ways("n1", "n2") | both_ways(
-        "n1", "n3"
-    )
+    links = network.partition(groups).fault.links
+    assert set(links) == both_ways("n1", "n2") | both_ways("n1", "n3")
 
 
 def test_wherever_nodes_are_named_commas_part_them(

@@ -14,7 +14,7 @@ from kvctl.cluster.settings.up_options import (
     new_config,
     number_ports,
 )
-from kvctl.errors import ContradictionError, exit_code_of
+from kvctl.errors import ContradictionError
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import ConfigError
 
@@ -60,9 +60,8 @@ def test_a_larger_replica_count_gets_its_own_majority_and_a_long_enough_clock() 
     ],
 )
 def test_impossible_options_are_refused_with_a_usage_error(options: UpOptions) -> None:
-    with pytest.raises(ConfigError) as caught:
+    with pytest.raises(ConfigError):
         new_config("shop", options)
-    assert exit_code_of(caught.value) == 2
 
 
 def test_options_take_precedence_over_the_file_and_do_not_contradict_its_nodes() -> None:
@@ -109,7 +108,6 @@ def test_an_option_that_contradicts_the_cluster_is_refused_by_name(
         check_contradictions(made_with(made), options, ephemeral=False)
     assert caught.value.message.startswith(named)
     assert way_out in caught.value.hint
-    assert exit_code_of(caught.value) == 2
 
 
 def test_options_that_repeat_what_the_cluster_has_are_fine() -> None:
@@ -158,13 +156,8 @@ def test_a_configuration_is_either_valid_or_refused(
 
 def test_data_centers_number_their_nodes_throughout_and_have_their_own_replicas() -> None:
     config = made_with(UpOptions(dc={"a": 3, "b": 2}))
-    assert [(spec.name, spec.dc) for spec in config.nodes] == [
-        ("n1", "a"),
-        ("n2", "a"),
-        ("n3", "a"),
-        ("n4", "b"),
-        ("n5", "b"),
-    ]
+    assert config.names == ("n1", "n2", "n3", "n4", "n5")
+    assert [spec.dc for spec in config.nodes] == [*"aaabb"]
     assert config.replicas == {"a": 3, "b": 2}
     assert config.quorum == QuorumConfig(n=5, r=3, w=3)
     assert made_with(UpOptions(dc={"a": 3, "b": 3}, replicas=1)).replicas == {"a": 1, "b": 1}

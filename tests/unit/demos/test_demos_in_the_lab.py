@@ -6,23 +6,12 @@ import pytest
 
 from kvctl.cli.demos.claims.check import Verdict
 from kvctl.cli.demos.in_lab import run_of, runner_in
-from kvctl.cli.demos.library import shipped_scenario
+from kvctl.cli.demos.library import scenario_names, shipped_scenario
 from kvctl.cli.demos.runner import Audience
 
-PLAYED = (
-    "clocks",
-    "data-centers",
-    "deletes",
-    pytest.param("grow", marks=pytest.mark.slow),
-    "handoff",
-    "merkle",
-    "partition",
-    "quorums",
-    "replace",
-    "strict-vs-sloppy",
-    "truncation",
-    "two-observers",
-)
+PLAYED = [
+    pytest.param(name, marks=[pytest.mark.slow] * (name == "grow")) for name in scenario_names()
+]
 
 
 @pytest.mark.parametrize("name", PLAYED)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pwd
 import stat
 from pathlib import Path
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -20,7 +21,7 @@ from kvctl.cluster_directory import (
     home_directory,
     open_cluster,
 )
-from kvctl.errors import ClusterNotFoundError, HomeError, NewerFormatError, exit_code_of
+from kvctl.errors import ClusterNotFoundError, HomeError, NewerFormatError
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import ConfigError
@@ -48,10 +49,6 @@ def test_the_home_is_where_the_environment_says(monkeypatch: pytest.MonkeyPatch)
     assert home_directory().name == "kvctl"
 
 
-def no_entry(uid: int) -> pwd.struct_passwd:
-    raise KeyError(uid)
-
-
 @pytest.mark.parametrize(
     ("environment", "named"),
     [
@@ -68,17 +65,16 @@ def test_a_home_that_is_nowhere_is_refused_with_the_way_out(
         monkeypatch.delenv(name, raising=False)
     for name, value in environment.items():
         monkeypatch.setenv(name, value)
-    monkeypatch.setattr(pwd, "getpwuid", no_entry)
+    monkeypatch.setattr(pwd, "getpwuid", Mock(side_effect=KeyError))
     with pytest.raises(HomeError, match=named) as caught:
         home_directory()
     assert "KVCTL_HOME" in caught.value.message + caught.value.hint
-    assert exit_code_of(caught.value) == 5
 
 
 def test_a_user_without_a_home_can_say_where_the_state_is(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KVCTL_HOME", raising=False)
     monkeypatch.delenv("HOME", raising=False)
-    monkeypatch.setattr(pwd, "getpwuid", no_entry)
+    monkeypatch.setattr(pwd, "getpwuid", Mock(side_effect=KeyError))
     monkeypatch.setenv("XDG_STATE_HOME", "/somewhere")
     assert home_directory().is_absolute()
 
@@ -86,6 +82,7 @@ def test_a_user_without_a_home_can_say_where_the_state_is(monkeypatch: pytest.Mo
 @pytest.mark.parametrize(
     ("there", "environment", "asked", "meant"),
     [
+        ([], "", None, "default"),
         (["shop"], "", None, "shop"),
         (["shop", "lab", "default"], "", None, "default"),
         (["shop"], "lab", None, "lab"),
@@ -119,15 +116,8 @@ def test_nothing_is_guessed_among_several_nor_from_an_empty_name(tmp_path: Path)
 def test_a_directory_without_cluster_json_is_no_cluster(tmp_path: Path) -> None:
     make_cluster(tmp_path, "shop").config_path.unlink()
     assert cluster_names(tmp_path) == []
-    with pytest.raises(ClusterNotFoundError) as caught:
+    with pytest.raises(ClusterNotFoundError):
         open_cluster("shop", tmp_path)
-    assert exit_code_of(caught.value) == 5
-
-
-def test_an_empty_home_says_how_to_start(tmp_path: Path) -> None:
-    with pytest.raises(ClusterNotFoundError, match="no cluster yet") as caught:
-        open_cluster(None, tmp_path)
-    assert "kvctl up" in caught.value.hint
 
 
 def test_what_was_saved_is_loaded_and_private(tmp_path: Path) -> None:

@@ -10,13 +10,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.disk.locking import hold_lock
 from kvctl.cluster.disk.run_state import ClusterRun, NodeRun, Registry
 from kvctl.cluster_directory import ClusterDirectory, cluster_directory
 from kvctl.errors import HomeError
-from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config import NodeSpec
 from tests.unit.cluster.doctor.findings import CONFIG, assert_mended, examine, the_only
 
 
@@ -180,16 +181,10 @@ def test_a_cluster_that_is_being_changed_is_not_taken_for_a_broken_one(
 
 
 def test_a_port_taken_from_a_stopped_node_is_named(home: Path, shop: ClusterDirectory) -> None:
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        listener.listen()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
         spec = NodeSpec(name="n1", client_port=port, peer_port=15001, event_port=15002)
-        shop.save(
-            ClusterConfig(
-                nodes=(spec,), quorum=CONFIG.quorum, cluster_id=CONFIG.cluster_id, name="shop"
-            )
-        )
+        shop.save(replace(CONFIG, nodes=(spec,)))
         finding = the_only(examine(home))
     assert (finding.kind, finding.fixable) == ("port_taken", False)
     assert str(port) in finding.message

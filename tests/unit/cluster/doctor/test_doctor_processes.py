@@ -6,8 +6,8 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import msgspec
@@ -24,178 +24,174 @@ from kvctl.cluster_directory import ClusterDirectory, cluster_directory
 from kvctl.errors import AlreadyRunningError, ClusterNotFoundError
 from tests.unit.cluster.doctor.findings import CONFIG, assert_mended, examine
 
+Spawn = Callable[..., subprocess.Popen[bytes]]
+EARLIER = "2" * 32
+"""The id of a cluster that was here before."""
+
+
+@pytest.fixture
+def spawn(tmp_path: Path) -> Iterator[Spawn]:
+    """Starts processes with a node's command line; killed at the end, for they may be paused."""
+    (tmp_path / "kvctl_node.py").write_text("import sys; print(flush=True); sys.stdin.read()")
+
+    def start(
+        directory: ClusterDirectory, cluster_id: str = "", name: str = "n1", cwd: Path = tmp_path
+    ) -> subprocess.Popen[bytes]:
+        options = ["--directory", str(directory.path), "--name", name, "--nonce", "feed"]
+        options += THIS.arguments
+        process = subprocess.Popen(
+            [sys.executable, "-S", "-m", "kvctl_node", *options, "--cluster-id", cluster_id],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            cwd=cwd,
+            env={**os.environ, "PYTHONPATH": str(tmp_path)},
+        )
+        started.callback(started.enter_context(process).kill)
+        assert process.stdout is not None
+        process.stdout.readline()
+        return process
+
+    with ExitStack() as started:
+        yield start
+
 
 def test_autoscaling_whose_process_died_is_started_again(
-    home: Path, shop: ClusterDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    home: Path, shop: ClusterDirectory, spawn: Spawn, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     started: list[ClusterDirectory] = []
     monkeypatch.setattr("kvctl.cluster.lifecycle.beside.start_autoscaling", started.append)
     autoscale = msgspec.structs.replace(CONFIG.autoscale, enabled=True)
     shop.save(msgspec.structs.replace(CONFIG, autoscale=autoscale))
     assert examine(home) == [], "it stops with the cluster"
-    with spawn_like_a_node(shop, "n1", tmp_path):
-        findings = examine(home, fix=True)
+    spawn(shop)
+    findings = examine(home, fix=True)
     assert any(one.fixed and "autoscaling should run" in one.message for one in findings)
     assert [one.path for one in started] == [shop.path]
 
 
-@contextmanager
-def spawn_like_a_node(
-    directory: ClusterDirectory,
-    name: str,
-    beside: Path,
-    *,
-    cluster_id: str = "",
-    working_directory: Path | None = None,
-) -> Iterator[subprocess.Popen[bytes]]:
-    """A process with a node's command line; killed at the end, for it may have been paused."""
-    (beside / "kvctl_node.py").write_text("import sys; print(flush=True); sys.stdin.read()")
-    options = ["--directory", str(directory.path), "--name", name, "--nonce", "feed"]
-    options += THIS.arguments
-    process = subprocess.Popen(
-        [sys.executable, "-S", "-m", "kvctl_node", *options, "--cluster-id", cluster_id],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        cwd=working_directory or beside,
-        env={**os.environ, "PYTHONPATH": str(beside)},
-    )
-    assert process.stdout is not None
-    process.stdout.readline()
-    with process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
 @pytest.mark.parametrize(
     ("place", "name", "cluster_id"),
-    [("gone", "n1", ""), ("shop", "n1", "2" * 32), ("shop", "n9", "")],
+    [("gone", "n1", ""), ("shop", "n1", EARLIER), ("shop", "n9", "")],
     ids=["of a deleted cluster", "of the one that was here before", "no node of its cluster"],
 )
 def test_a_process_that_no_cluster_claims_is_ended(
-    home: Path, shop: ClusterDirectory, tmp_path: Path, place: str, name: str, cluster_id: str
+    home: Path, shop: ClusterDirectory, spawn: Spawn, place: str, name: str, cluster_id: str
 ) -> None:
     directory = cluster_directory(place, home)
-    with spawn_like_a_node(directory, name, tmp_path, cluster_id=cluster_id) as process:
-        assert Cluster(name="shop", home=home).running_pids() == {}
-        assert_mended(home, "orphan_process")
-        assert process.wait(60) == -signal.SIGTERM
+    process = spawn(directory, cluster_id, name)
+    assert Cluster(name="shop", home=home).running_pids() == {}
+    assert_mended(home, "orphan_process")
+    assert process.wait(60) == -signal.SIGTERM
 
 
-def test_a_process_is_ended_though_the_whole_home_was_removed(home: Path, tmp_path: Path) -> None:
-    with spawn_like_a_node(cluster_directory("gone", home), "n1", tmp_path) as process:
-        home.rmdir()
-        assert_mended(home, "orphan_process")
-        assert process.wait(60) == -signal.SIGTERM
+def test_a_process_is_ended_though_the_whole_home_was_removed(home: Path, spawn: Spawn) -> None:
+    process = spawn(cluster_directory("gone", home))
+    home.rmdir()
+    assert_mended(home, "orphan_process")
+    assert process.wait(60) == -signal.SIGTERM
     assert not home.exists()
 
 
 def test_a_process_of_the_cluster_that_was_moved_from_here_is_left_alone(
-    home: Path, shop: ClusterDirectory, tmp_path: Path
+    home: Path, shop: ClusterDirectory, spawn: Spawn, tmp_path: Path
 ) -> None:
     elsewhere = tmp_path / "elsewhere" / "clusters" / "shop"
-    with spawn_like_a_node(
-        shop, "n1", tmp_path, cluster_id=CONFIG.cluster_id, working_directory=shop.path
-    ) as process:
-        elsewhere.parent.mkdir(parents=True)
-        shop.path.rename(elsewhere)
-        kinds = [one.kind for one in examine(home, fix=True)]
-        assert "orphan_process" not in kinds
-        assert process.poll() is None
+    process = spawn(shop, CONFIG.cluster_id, cwd=shop.path)
+    elsewhere.parent.mkdir(parents=True)
+    shop.path.rename(elsewhere)
+    kinds = [one.kind for one in examine(home, fix=True)]
+    assert "orphan_process" not in kinds
+    assert process.poll() is None
 
 
 def test_a_process_whose_cluster_cannot_be_told_is_left_alone(
-    home: Path, shop: ClusterDirectory, tmp_path: Path
+    home: Path, shop: ClusterDirectory, spawn: Spawn
 ) -> None:
     shop.config_path.write_text("{")
-    with spawn_like_a_node(shop, "n1", tmp_path, cluster_id="2" * 32) as process:
-        assert [one.kind for one in examine(home, fix=True)] == ["unreadable_config"]
-        assert process.poll() is None
+    process = spawn(shop, EARLIER)
+    assert [one.kind for one in examine(home, fix=True)] == ["unreadable_config"]
+    assert process.poll() is None
 
 
 def test_up_ends_what_is_left_of_the_cluster_that_had_the_directory_before(
-    home: Path, tmp_path: Path
+    home: Path, spawn: Spawn
 ) -> None:
     directory = cluster_directory("shop", home)
-    with (
-        spawn_like_a_node(directory, "n1", tmp_path, cluster_id="2" * 32) as stray,
-        spawn_like_a_node(
-            cluster_directory("lab", home), "n1", tmp_path, cluster_id="2" * 32
-        ) as another,
-    ):
-        directory.path.mkdir(parents=True)
-        sentence = clear_place(directory)
-        assert f"n1 (process {stray.pid})" in sentence
-        assert stray.wait(60) == -signal.SIGTERM
-        assert another.poll() is None
-        assert clear_place(directory) == ""
+    stray = spawn(directory, EARLIER)
+    another = spawn(cluster_directory("lab", home), EARLIER)
+    directory.path.mkdir(parents=True)
+    sentence = clear_place(directory)
+    assert f"n1 (process {stray.pid})" in sentence
+    assert stray.wait(60) == -signal.SIGTERM
+    assert another.poll() is None
+    assert clear_place(directory) == ""
 
 
 def test_down_ends_what_stands_still_for_a_cluster_that_was_removed(
-    home: Path, tmp_path: Path
+    home: Path, spawn: Spawn
 ) -> None:
     gone = Cluster(name="gone", home=home)
-    with spawn_like_a_node(gone.directory, "n1", tmp_path) as process:
-        os.kill(process.pid, signal.SIGSTOP)
-        assert gone.down().stopped == ["n1"]
-        assert process.wait(60) == -signal.SIGTERM
+    process = spawn(gone.directory)
+    os.kill(process.pid, signal.SIGSTOP)
+    assert gone.down().stopped == ["n1"]
+    assert process.wait(60) == -signal.SIGTERM
     with pytest.raises(ClusterNotFoundError):
         gone.down()
 
 
 def test_no_cluster_is_made_beside_nodes_that_stand_still_and_were_moved_from_there(
-    home: Path, shop: ClusterDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    home: Path,
+    shop: ClusterDirectory,
+    spawn: Spawn,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(strays, "_NOTICE_S", 0.0)
     elsewhere = tmp_path / "else where" / "clusters" / "shop"
     elsewhere.parent.mkdir(parents=True)
-    with spawn_like_a_node(
-        shop, "n1", tmp_path, cluster_id=CONFIG.cluster_id, working_directory=shop.path
-    ) as process:
-        shop.path.rename(elsewhere)
-        with pytest.raises(AlreadyRunningError, match=f"process {process.pid} is n1") as caught:
-            Cluster(name="shop", home=home).up()
-        assert f"KVCTL_HOME='{tmp_path}/else where' kvctl -c shop down" in caught.value.hint
-        assert process.poll() is None
+    process = spawn(shop, CONFIG.cluster_id, cwd=shop.path)
+    shop.path.rename(elsewhere)
+    with pytest.raises(AlreadyRunningError, match=f"process {process.pid} is n1") as caught:
+        Cluster(name="shop", home=home).up()
+    assert f"KVCTL_HOME='{tmp_path}/else where' kvctl -c shop down" in caught.value.hint
+    assert process.poll() is None
 
 
-def test_a_process_of_another_home_is_only_mentioned(home: Path, tmp_path: Path) -> None:
+def test_a_process_of_another_home_is_only_mentioned(
+    home: Path, spawn: Spawn, tmp_path: Path
+) -> None:
     elsewhere = cluster_directory("gone", tmp_path / "elsewhere")
-    with spawn_like_a_node(elsewhere, "n1", tmp_path) as process:
-        findings = Home(home).doctor(fix=True)
-        [finding] = [one for one in findings if one.subject == str(process.pid)]
-        assert (finding.kind, finding.fixable) == ("orphan_process", False)
-        assert process.poll() is None
-        process.kill()
+    process = spawn(elsewhere)
+    findings = Home(home).doctor(fix=True)
+    [finding] = [one for one in findings if one.subject == str(process.pid)]
+    assert (finding.kind, finding.fixable) == ("orphan_process", False)
+    assert process.poll() is None
 
 
 def test_a_node_process_the_registry_does_not_know_is_remembered(
-    home: Path, shop: ClusterDirectory, tmp_path: Path
+    home: Path, shop: ClusterDirectory, spawn: Spawn
 ) -> None:
-    with spawn_like_a_node(shop, "n1", tmp_path) as process:
-        assert_mended(home, "unknown_process")
-        known = Registry(home).read("shop").node("n1")
-        assert (known.pid, known.wanted) == (process.pid, "running")
-        assert state_of(known.identity) is ProcessState.RUNNING
-        process.kill()
+    process = spawn(shop)
+    assert_mended(home, "unknown_process")
+    known = Registry(home).read("shop").node("n1")
+    assert (known.pid, known.wanted) == (process.pid, "running")
+    assert state_of(known.identity) is ProcessState.RUNNING
 
 
 def test_a_pause_that_nobody_lifted_is_lifted(
-    home: Path, shop: ClusterDirectory, tmp_path: Path
+    home: Path, shop: ClusterDirectory, spawn: Spawn
 ) -> None:
-    with spawn_like_a_node(shop, "n1", tmp_path) as process:
-        os.kill(process.pid, signal.SIGSTOP)
-        run = NodeRun(
-            wanted="running",
-            pid=process.pid,
-            started_s=start_time_s(process.pid),
-            nonce="feed",
-            deferred=DeferredAction("x", "resume", due_ms=1),
-        )
-        Registry(home).update(
-            "shop", lambda _: ClusterRun(cluster_id=CONFIG.cluster_id, nodes={"n1": run})
-        )
-        assert_mended(home, "overdue")
-        assert state_of(run.identity) is ProcessState.RUNNING
-        process.kill()
+    process = spawn(shop)
+    os.kill(process.pid, signal.SIGSTOP)
+    run = NodeRun(
+        wanted="running",
+        pid=process.pid,
+        started_s=start_time_s(process.pid),
+        nonce="feed",
+        deferred=DeferredAction("x", "resume", due_ms=1),
+    )
+    Registry(home).update(
+        "shop", lambda _: ClusterRun(cluster_id=CONFIG.cluster_id, nodes={"n1": run})
+    )
+    assert_mended(home, "overdue")
+    assert state_of(run.identity) is ProcessState.RUNNING

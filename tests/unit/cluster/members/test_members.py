@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import nullcontext
 from types import SimpleNamespace
-from typing import Any, NoReturn
+from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -173,9 +174,6 @@ def test_whoever_follows_a_change_in_vain_leaves_it_going(monkeypatch: pytest.Mo
 def test_a_server_stays_if_the_nodes_may_yet_decide_that_it_joins(
     monkeypatch: pytest.MonkeyPatch, phase: str
 ) -> None:
-    def interrupted(*_: object, **__: object) -> NoReturn:
-        raise KeyboardInterrupt
-
     discarded: list[str] = []
     held: Any = SimpleNamespace(config=CONFIG, directory=None, save=lambda _: None)
     monkeypatch.setattr(beginning, "NodeCommands", lambda *_: nullcontext())
@@ -183,7 +181,7 @@ def test_a_server_stays_if_the_nodes_may_yet_decide_that_it_joins(
     monkeypatch.setattr(beginning, "_introduce", lambda *_: None)
     monkeypatch.setattr(beginning, "start_new_servers", lambda *_, **__: {})
     ends = "_wait_for_decision" if phase == "asks" else "start_new_servers"
-    monkeypatch.setattr(beginning, ends, interrupted)
+    monkeypatch.setattr(beginning, ends, Mock(side_effect=KeyboardInterrupt))
     monkeypatch.setattr(beginning, "discard_node", lambda _, name, **__: discarded.append(name))
     with pytest.raises(KeyboardInterrupt):
         begin_change(held, WantedChange(joining=(NodeSpec("n4"),)), None, timeout_s=1)
@@ -193,9 +191,7 @@ def test_a_server_stays_if_the_nodes_may_yet_decide_that_it_joins(
 def test_whoever_is_interrupted_while_the_nodes_decide_leaves_it_going(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def late(*_: object, **__: object) -> NoReturn:
-        raise WaitTimeoutError("the nodes did not agree.")
-
+    late = Mock(side_effect=WaitTimeoutError("the nodes did not agree."))
     nodes = BusyNodes(monkeypatch, iter([{"n1": answer("n1")}] * 2))
     monkeypatch.setattr(members_module, "begin_change", late)
     with pytest.raises(WaitTimeoutError):

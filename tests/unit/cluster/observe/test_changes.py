@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from kvctl.cluster.observe.changes import changes_document
 from kvctl.output.documents.cluster import BlockedBy, MovingDocument
 from kvctl_node.protocol.admin_messages import ChangesAnswer
@@ -14,13 +16,8 @@ NAMES = ("n1", "n2", "n3")
 def answer(name: str, epoch: int = 4, **changes: Any) -> ChangesAnswer:
     """What a node says that is where it should be."""
     members = {one: f"disk-of-{one}" for one in NAMES}
-    usual: dict[str, Any] = {
-        "epoch": epoch,
-        "phase": "stable",
-        "pending": False,
-        "members": members,
-    }
-    return ChangesAnswer(**{**usual, "uuid": members[name], **changes})
+    usual = {"phase": "stable", "pending": False, "members": members, "uuid": members[name]}
+    return ChangesAnswer(epoch=epoch, **usual | changes)
 
 
 def test_nothing_is_pending_when_all_act_by_the_newest_map() -> None:
@@ -52,12 +49,18 @@ def test_whoever_is_silent_amid_a_change_is_named() -> None:
     assert changes_document(behind, NAMES).nodes == document.nodes
 
 
-def test_how_long_it_takes_is_unknown_while_a_joiner_is_silent() -> None:
+@pytest.mark.parametrize(
+    ("arrived", "silent", "eta_ms"),
+    [(0, "voter", None), (100, "voter", 9000), (400, "voter", 0), (100, "joining", None)],
+)
+def test_the_time_left_follows_from_what_arrived_since_the_change_began_unless_a_joiner_is_silent(
+    arrived: int, silent: str, eta_ms: int | None
+) -> None:
+    """A member that gains a few partitions more has many keys already."""
     old = {"pending": True, "phase": "pending", "owned": 100, "keys": 1000}
-    gainer = answer("n2", **old, gained=40, gaining=40, arrived=100, since_ms=3000)
-    for standing, eta_ms in (("voter", 9000), ("joining", None)):
-        answers = {"n1": answer("n1", **old, standing={"n3": standing}), "n2": gainer}
-        assert changes_document(answers, NAMES).eta_ms == eta_ms
+    gainer = answer("n2", **old, gained=40, gaining=40, arrived=arrived, since_ms=3000)
+    answers = {"n1": answer("n1", **old, standing={"n3": silent}), "n2": gainer}
+    assert changes_document(answers, NAMES).eta_ms == eta_ms
 
 
 def test_a_new_owner_lacks_keys_in_proportion_to_its_partitions() -> None:
@@ -73,12 +76,3 @@ def test_a_new_owner_lacks_keys_in_proportion_to_its_partitions() -> None:
     assert document.eta_ms == 9000
     assert document.blocked_by == (BlockedBy("n3", why),)
     assert not document.is_at_rest
-
-
-def test_the_time_left_counts_only_what_arrived_since_the_change_began() -> None:
-    """A member that gains a few partitions more has many keys already."""
-    old = {"pending": True, "phase": "pending", "owned": 100, "keys": 1000}
-    for arrived, eta_ms in ((0, None), (100, 9000), (400, 0)):
-        gainer = answer("n2", **old, gained=40, gaining=40, arrived=arrived, since_ms=3000)
-        document = changes_document({"n1": answer("n1", **old), "n2": gainer}, NAMES)
-        assert document.eta_ms == eta_ms

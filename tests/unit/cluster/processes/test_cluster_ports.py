@@ -28,9 +28,7 @@ THREE = tuple(NodeSpec(name=name) for name in ("n1", "n2", "n3"))
 
 @pytest.fixture
 def listener() -> Iterator[socket.socket]:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        taken.listen()
+    with socket.create_server(("127.0.0.1", 0)) as taken:
         yield taken
 
 
@@ -86,10 +84,7 @@ def test_ports_a_person_chose_stay_beside_those_that_are_chosen() -> None:
 def test_a_system_that_lists_no_sockets_still_tells_of_ones_own_processes(
     listener: socket.socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def as_on_macos(kind: str) -> None:
-        raise psutil.AccessDenied
-
-    monkeypatch.setattr(psutil, "net_connections", as_on_macos)
+    monkeypatch.setattr(psutil, "net_connections", Mock(side_effect=psutil.AccessDenied))  # macOS
     port = listener.getsockname()[1]
     with socket.create_connection(listener.getsockname()) as client:
         for found, pid in (

@@ -6,7 +6,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import psutil
@@ -99,11 +99,9 @@ def test_a_zombie_is_gone_when_its_last_thread_is(
     ],
 )
 def test_a_stranger_with_the_same_pid_is_never_signalled(
-    child: Child,
-    stranger: object,
+    child: Child, stranger: Callable[[ProcessIdentity], ProcessIdentity]
 ) -> None:
     process, identity = child
-    assert callable(stranger)
     other = stranger(identity)
     assert state_of(other) is ProcessState.GONE
     assert not send_signal(other, signal.SIGKILL)
@@ -112,9 +110,7 @@ def test_a_stranger_with_the_same_pid_is_never_signalled(
 
 @pytest.mark.parametrize("refusal", [None, psutil.AccessDenied(), OSError(0, ""), SystemError()])
 def test_a_process_whose_command_line_is_refused_for_a_moment_still_runs(
-    child: Child,
-    refusal: Exception | None,
-    monkeypatch: pytest.MonkeyPatch,
+    child: Child, refusal: Exception | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def as_macos_does(process: psutil.Process) -> list[str]:
         if refusal is None:
@@ -131,10 +127,7 @@ def test_a_process_whose_command_line_is_refused_for_a_moment_still_runs(
     ("nonce", "expected"), [("feed", ProcessState.RUNNING), ("beef", ProcessState.GONE)]
 )
 def test_a_process_stays_the_same_when_the_clock_was_set_and_its_start_seems_to_move(
-    child: Child,
-    nonce: str,
-    expected: ProcessState,
-    monkeypatch: pytest.MonkeyPatch,
+    child: Child, nonce: str, expected: ProcessState, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, identity = child
     monkeypatch.setattr(node_processes, "_START_IS_EXACT", False)
@@ -149,9 +142,7 @@ def test_a_process_that_ignores_sigterm_is_killed_after_the_grace_and_reported()
         assert process.wait(60) == -signal.SIGKILL
 
 
-def test_a_paused_process_ends_on_sigterm_without_being_killed(
-    child: Child,
-) -> None:
+def test_a_paused_process_ends_on_sigterm_without_being_killed(child: Child) -> None:
     _, identity = child
     send_signal(identity, signal.SIGSTOP)
     assert wait_state(identity, ProcessState.PAUSED, timeout_s=5)

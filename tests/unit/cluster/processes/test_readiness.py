@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import nullcontext
 from pathlib import Path
-from typing import Self
 
 import pytest
 
@@ -133,15 +133,6 @@ class BusyNodes:
     def __init__(self) -> None:
         self.now = 0.0
 
-    def __call__(self, *_: object) -> Self:
-        return self
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        pass
-
     def ask_status(self, names: Iterable[str], *, timeout_s: float) -> Snapshots:
         self.sleep(min(timeout_s, 0.2))
         return {name: snapshot(name) for name in names} if timeout_s >= 0.2 else {}
@@ -158,7 +149,7 @@ def test_a_busy_node_is_not_called_silent_when_the_time_is_up(
 ) -> None:
     busy = BusyNodes()
     monkeypatch.setattr(ask_nodes, "time", busy)
-    monkeypatch.setattr(readiness, "AdminConnections", busy)
+    monkeypatch.setattr(readiness, "AdminConnections", lambda *_: nullcontext(busy))
     monkeypatch.setattr(readiness, "_running", lambda *_: NAMES)
     config = ClusterConfig(tuple(map(NodeSpec, NAMES)))
     with pytest.raises(WaitTimeoutError, match="within 1 s: n1 does not see n2"):

@@ -8,6 +8,7 @@ import os
 import signal
 import warnings
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -62,9 +63,7 @@ def test_the_room_of_the_last_note_is_kept_for_the_next(directory: ClusterDirect
 def test_a_directory_that_takes_no_writes_is_named(
     directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def refuse(*_: object) -> None:
-        raise OSError(errno.EROFS, "Read-only file system")
-
+    refuse = Mock(side_effect=OSError(errno.EROFS, "Read-only file system"))
     monkeypatch.setattr(Path, "replace", refuse)
     with pytest.raises(NodeStartError, match=r"n1 cannot write into .*: Read-only file system"):
         spawn(directory)

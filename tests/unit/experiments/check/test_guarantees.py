@@ -8,10 +8,15 @@ import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
-from kvctl.check import Guarantee, History, HistoryLine, Outcome, Result, check
-from kvctl.experiments.check.history.operation import LineType
+from kvctl.check import Guarantee, History, Outcome, Result, check
 from kvctl.experiments.check.models import MODELS
-from tests.unit.experiments.check.told_histories import OneCopy, one_by_one, told, with_value
+from tests.unit.experiments.check.told_histories import (
+    OneCopy,
+    followed_by,
+    one_by_one,
+    told,
+    with_value,
+)
 
 WORKLOADS = sorted(MODELS)
 
@@ -27,16 +32,8 @@ def settled(seed: int, workload: str) -> History:
     copy = OneCopy(random.Random(seed), workload)
     history = copy.run(30)
     assume(history.count(Outcome.OK) > 5)
-    lines = [*history.lines]
-    for kind, value in ((LineType.INVOKE, None), (LineType.OK, copy.final_value())):
-        index = len(lines)
-        lines.append(
-            HistoryLine(
-                index=index, process="last", type=kind, f="read", key="k0", value=value,
-                time=index * 1000, final=True,
-            )
-        )  # fmt: skip
-    return History(lines)
+    history = followed_by(history, "last invoke read - final", "last ok read - final")
+    return with_value(history, -1, copy.final_value())
 
 
 @pytest.mark.slow
@@ -56,7 +53,7 @@ def test_a_last_read_of_what_an_acknowledged_write_replaced_is_a_loss(seed: int)
     writes = [one for one in history.operations if one.f == "write" and one.outcome == "ok"]
     older = [one for one in writes if any(one.precedes(other) for other in writes)]
     assume(older)
-    wrong = with_value(history, len(history.lines) - 1, random.Random(seed).choice(older).value)
+    wrong = with_value(history, -1, random.Random(seed).choice(older).value)
     found = check(wrong, "register", promised=list(Guarantee)).violations
     broken = {Guarantee.DURABILITY, Guarantee.RECENCY, Guarantee.LINEARIZABILITY}
     assert broken <= {violation.guarantee for violation in found}
@@ -78,10 +75,10 @@ def test_a_last_read_without_one_acknowledged_addition_is_a_loss(workload: str, 
     left = history.lines[-1].value
     if workload == "counter":
         least = sum(added)
-        wrong = with_value(history, len(history.lines) - 1, least - 1)
+        wrong = with_value(history, -1, least - 1)
     else:
         lost = random.Random(seed).choice(added)
-        wrong = with_value(history, len(history.lines) - 1, tuple(x for x in left if x != lost))
+        wrong = with_value(history, -1, tuple(x for x in left if x != lost))
     assert result_of(wrong, Guarantee.DURABILITY, workload) is Result.INVALID
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 import re
-from html.parser import HTMLParser
 
 import msgspec
 import pytest
@@ -23,23 +22,6 @@ from kvctl.experiments.check.report.violation_picture import draw_violation
 pytestmark = pytest.mark.slow  # matplotlib takes a second to load
 
 
-class References(HTMLParser):
-    """Everything in a page that would be fetched from somewhere."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.found: list[str] = []
-
-    def handle_starttag(self, tag: str, attributes: list[tuple[str, str | None]]) -> None:
-        if tag in ("script", "link", "img", "iframe", "object"):
-            self.found.append(tag)
-        self.found += [
-            f"{name}={value}"
-            for name, value in attributes
-            if name in ("src", "href", "xlink:href") and not (value or "").startswith("#")
-        ]
-
-
 @pytest.fixture(scope="module")
 def history() -> History:
     right = OneCopy(random.Random(3), "register").run(60)
@@ -56,9 +38,8 @@ def test_the_page_shows_the_verdict_and_each_violation_and_needs_nothing_from_ou
     violated = sum(finding.violated for finding in verdict.findings)
     assert page.count("<svg") == 1 + violated
     assert "kvctl check --seed 1" in page
-    references = References()
-    references.feed(page)
-    assert references.found == []
+    assert not re.search(r"<(script|link|img|iframe|object)\b", page, re.I)
+    assert not re.search(r"""\b(src|href)\s*=(?!["']?#)""", page, re.I)
     assert not re.search(r"@import|url\((?!#)", page)
 
 

@@ -2,37 +2,24 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import msgspec
 import pytest
+from msgspec.structs import replace
 
-from kvctl.check import History, HistoryError, HistoryLine, Result, check
-from kvctl.experiments.check.history.operation import LineType
+from kvctl.check import History, HistoryError, Result, check
 from kvctl_node.errors import InvalidRequestError
 from tests.unit.experiments.check.told_histories import one_by_one, told
 
 GOOD = one_by_one("0 write a | 1 read a")
 
 
-def with_fault(history: History, hits: int) -> History:
-    """The history, and a partition that hit so many messages."""
-    lines = list(history.lines)
-    values: list[dict[str, Any]] = [{"id": 1, "what": "n1", "phase": "begin"}]
-    values.append({**values[0], "phase": "end", "hits": hits})
-    for value in values:
-        lines.append(
-            HistoryLine(
-                index=len(lines),
-                process="nemesis",
-                type=LineType.INFO,
-                f="partition",
-                key=None,
-                value=value,
-                time=len(lines) * 1000,
-            )
-        )
-    return History(lines)
+def with_fault(hits: int) -> History:
+    """A good history, and a partition that hit so many messages."""
+    history = told(*GOOD, "nemesis info partition -", "nemesis info partition -")
+    *lines, begin, end = history.lines
+    fault = {"id": 1, "what": "n1"}
+    begin = replace(begin, key=None, value={**fault, "phase": "begin"})
+    end = replace(end, key=None, value={**fault, "phase": "end", "hits": hits})
+    return History([*lines, begin, end])
 
 
 def test_a_history_that_shows_the_promise_is_valid() -> None:
@@ -70,9 +57,8 @@ def test_a_swap_says_what_it_found_and_so_shows_an_order() -> None:
 
 
 def test_a_fault_that_hit_nothing_leaves_the_run_unknown() -> None:
-    history = told(*GOOD)
-    missed = check(with_fault(history, 0), "register", promised=["recency"])
-    hit = check(with_fault(history, 3), "register", promised=["recency"])
+    missed = check(with_fault(0), "register", promised=["recency"])
+    hit = check(with_fault(3), "register", promised=["recency"])
     assert (missed.result, missed.why) == (Result.UNKNOWN, "A fault hit nothing: partition.")
     assert hit.result is Result.VALID
     assert hit.to_json()["faults"] == [{"kind": "partition", "hits": 3}]
@@ -133,9 +119,7 @@ def test_a_key_that_could_not_be_read_in_the_end_may_have_lost_all(
         *one_by_one(f"0 {write} 1 | 1 read 1 final | 0 {write} 2 | 1 fail read - final")
     ).lines
     history = History(
-        msgspec.structs.replace(
-            line, value=line.value and int(line.value), key="ab"[line.index // 4]
-        )
+        replace(line, value=line.value and int(line.value), key="ab"[line.index // 4])
         for line in lines
     )
     verdict = check(history, workload, promised=["durability"])
