@@ -21,9 +21,8 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-import pyte
 
-from tests.tui.doors.terminal import without_private_answers
+from tests.tui.doors.terminal import Screen
 
 DEADLINE_S = 60.0
 NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
@@ -76,8 +75,7 @@ class Browser:
         self._reading: asyncio.Task[None] | None = None
         self._ids = count(1)
         self._answers: dict[int, asyncio.Future[dict[str, Any]]] = {}
-        self._screen: pyte.Screen | None = None
-        self._stream: pyte.ByteStream | None = None
+        self._screen: Screen | None = None
 
     async def start(self) -> None:
         """Start the browser and begin to listen to its page. `end` is owed even if this fails."""
@@ -157,13 +155,12 @@ class Browser:
         """The page tells the server how large its terminal is: `["resize", {...}]`."""
         if payload.startswith('["resize"'):
             size = json.loads(payload)[1]
-            self._screen = pyte.Screen(size["width"], size["height"])
-            self._stream = pyte.ByteStream(self._screen)
+            self._screen = Screen(size["width"], size["height"])
 
     def _on_received(self, frame: dict[str, Any]) -> None:
         """What the application writes comes in binary frames."""
-        if frame["opcode"] == 2 and self._stream is not None:
-            self._stream.feed(without_private_answers(base64.b64decode(frame["payloadData"])))
+        if frame["opcode"] == 2 and self._screen is not None:
+            self._screen.feed(base64.b64decode(frame["payloadData"]))
 
     # ------------------------------------------------------------ the page
 
@@ -174,11 +171,7 @@ class Browser:
     @property
     def text(self) -> str:
         """What the page's terminal shows."""
-        return (
-            ""
-            if self._screen is None
-            else "\n".join(line.rstrip() for line in self._screen.display)
-        )
+        return "" if self._screen is None else self._screen.text
 
     async def until(self, condition: Callable[[str], object]) -> None:
         """Wait until the terminal's text is so; fails with what it shows then."""

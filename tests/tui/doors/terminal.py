@@ -22,6 +22,32 @@ DEADLINE_S = 60.0
 ROOT = Path(__file__).parents[3]
 _OF_OTHERS = {"NO_COLOR", "COLUMNS", "LINES"}
 """What a test runner's environment may say of a terminal that is not this one."""
+_KEYBOARD_PROTOCOL = (b"\x1b[>25u", b"\x1b[>1u", b"\x1b[<u", b"\x1b[?2026$p", b"\x1b[?2048$p")
+"""Sequences that pyte takes for text."""
+
+
+class Screen(pyte.Screen):
+    """Its text is asked for much more often than it changes: only changed rows are read again."""
+
+    def __init__(self, columns: int, rows: int) -> None:
+        super().__init__(columns, rows)
+        self._rows = [""] * rows
+        self._stream = pyte.ByteStream(self)
+
+    def feed(self, data: bytes) -> None:
+        """Take in what a process wrote."""
+        for sequence in _KEYBOARD_PROTOCOL:
+            data = data.replace(sequence, b"")
+        self._stream.feed(data)
+
+    @property
+    def text(self) -> str:
+        """What it shows. The cell behind a wide character is empty."""
+        for y in self.dirty.intersection(range(self.lines)):
+            row = self.buffer[y]
+            self._rows[y] = "".join([row[x].data for x in range(self.columns)]).rstrip()
+        self.dirty.clear()
+        return "\n".join(self._rows)
 
 
 class Terminal:
@@ -40,8 +66,7 @@ class Terminal:
     ) -> None:
         self.output = b""
         """Every byte the process wrote."""
-        self._screen = pyte.Screen(columns, rows)
-        self._stream = pyte.ByteStream(self._screen)
+        self._screen = Screen(columns, rows)
         self._master, slave = pty.openpty()
         fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
         self.settings_before = termios.tcgetattr(slave)
@@ -84,7 +109,7 @@ class Terminal:
     @property
     def text(self) -> str:
         """What the screen shows."""
-        return "\n".join(line.rstrip() for line in self._screen.display)
+        return self._screen.text
 
     @property
     def colors(self) -> set[tuple[str, str]]:
@@ -102,7 +127,7 @@ class Terminal:
         if ready:
             data = os.read(self._master, 65536)
             self.output += data
-            self._stream.feed(without_private_answers(data))
+            self._screen.feed(data)
         return bool(ready)
 
     def until(self, condition: Callable[[str], object], *, within_s: float = DEADLINE_S) -> None:
@@ -121,10 +146,3 @@ class Terminal:
         while self.read(0):
             pass
         return self.process.returncode
-
-
-def without_private_answers(data: bytes) -> bytes:
-    """Leave out the keyboard protocol's sequences, which pyte takes for text."""
-    for sequence in (b"\x1b[>25u", b"\x1b[>1u", b"\x1b[<u", b"\x1b[?2026$p", b"\x1b[?2048$p"):
-        data = data.replace(sequence, b"")
-    return data

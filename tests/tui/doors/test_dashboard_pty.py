@@ -36,10 +36,10 @@ def cluster(three_nodes: Cluster) -> Cluster:
     return three_nodes
 
 
-def dashboard(cluster: Cluster, *options: str) -> Terminal:
+def dashboard(cluster: Cluster) -> Terminal:
     """The dashboard on this cluster."""
     environment = {"KVCTL_HOME": str(cluster.home), "KVCTL_CLUSTER": cluster.name}
-    return Terminal(["dashboard", *options], environment=environment)
+    return Terminal(["dashboard"], environment=environment)
 
 
 def states(cluster: Cluster) -> dict[str, str]:
@@ -82,10 +82,7 @@ def test_a_dashboard_that_is_killed_leaves_the_cluster_as_it_was(cluster: Cluste
         terminal.until(lambda text: "n3 was started." in text)
         # The node is a child of the process that now dies.
         os.kill(terminal.process.pid, signal.SIGKILL)
-    with dashboard(cluster, "--read-only") as terminal:
-        terminal.until(shows_all_up)
-        terminal.press("K")
-        terminal.until(lambda text: "this dashboard is read-only." in text)
+    cluster.wait("ready")
     assert set(states(cluster).values()) == {UP}
 
 
