@@ -7,8 +7,8 @@ They need Java 17. Each has an address of its own, 127.0.0.1 and up, and all hav
 They end with Ctrl-C, or when the standard input is closed.
 
 The options for Java are those of the server's own `conf/jvm17-server.options`, without what makes
-large heaps quick. Nodes of tests start sooner, since Java translates them less carefully: that is
-not for measuring (`quick`).
+large heaps quick. Nodes of tests start sooner, since Java translates them less carefully and they
+leave out what no client sees: that is not for measuring (`quick`).
 """
 
 from __future__ import annotations
@@ -132,6 +132,18 @@ USUAL = {
 }
 """An acknowledged write is in the log, and the system writes that to the disk: so a killed process
 loses nothing, as with kvctl's durability `os`."""
+QUICK = (
+    "-XX:TieredStopAtLevel=1",
+    "-XX:+UseSerialGC",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
+    "-Dorg.apache.cassandra.disable_mbean_registration=true",
+    "-Dcassandra.test.ignore_sigar=true",
+    "-Dcassandra.test.security.skip.provider.installation=true",
+    "-Dcassandra.test.flush_local_schema_changes=false",
+    "-Dcassandra.auth_bcrypt_gensalt_log2_rounds=4",
+)
+"""No figures for JMX, no table written for each change of the schema, a cheap hash of passwords."""
 
 
 def _java(heap_mb: int, *, quick: bool) -> list[str]:
@@ -139,7 +151,7 @@ def _java(heap_mb: int, *, quick: bool) -> list[str]:
         "java",
         f"-Xms{heap_mb}m",
         f"-Xmx{heap_mb}m",
-        *(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"] if quick else ["-XX:+UseG1GC"]),
+        *(QUICK if quick else ["-XX:+UseG1GC"]),
         "-XX:+PerfDisableSharedMem",
         *(f"--add-opens={module}=ALL-UNNAMED" for module in OPENED.split()),
         *(f"--add-exports={module}=ALL-UNNAMED" for module in EXPORTED.split()),

@@ -33,7 +33,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]]
     place = tmp_path_factory.mktemp("stores")
     store, certificate = place / "keys.p12", place / "node.pem"
     for words in (
-        "-genkeypair -keyalg RSA -dname CN=node -storetype PKCS12",
+        "-genkeypair -keyalg EC -dname CN=node -storetype PKCS12",
         f"-exportcert -rfc -file {certificate}",
     ):
         command = f"keytool {words} -alias node -keystore {store} -storepass keysecret"
