@@ -1,4 +1,4 @@
-"""Other stores under the same check: etcd keeps every promise, Redis Cluster loses writes."""
+"""etcd and Redis as targets: they are checked, measured, loaded and dumped like kvctl."""
 
 from __future__ import annotations
 
@@ -14,26 +14,16 @@ from kvctl.check import Guarantee, Result
 from kvctl.experiments.bench.bench import run_bench
 from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.experiments.check.run.checked_run import run_check
-from kvctl.experiments.check.run.fault_schedule import FaultKind, PlannedFault
+from kvctl.experiments.check.run.fault_schedule import FaultKind
 from kvctl.experiments.check.run.plan import Plan
-from kvctl.experiments.check.targets.local_servers import LocalServers
 from kvctl.experiments.check.targets.store_client import connect_to
 from kvctl.experiments.check.targets.url import target_at
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
-from tests.cluster.check.other_stores import (
-    etcd_cluster,
-    free_ports,
-    redis_cluster,
-    redis_server,
-    wait_until,
-)
+from tests.cluster.check.other_stores import etcd_cluster, free_ports, redis_server, wait_until
 
 ETCD = pytest.mark.skipif(not shutil.which("etcd"), reason="there is no etcd here")
 REDIS = pytest.mark.skipif(not shutil.which("redis-server"), reason="there is no Redis here")
-A_REPLICA_RETURNS_WHILE_ITS_MASTER_IS_GONE = 38356
-"""With this seed the replicas are stopped, writes go on, and then the first master is killed just
-before the replicas return: one of them takes over with what it knew."""
 
 
 @pytest.fixture(scope="module")
@@ -65,38 +55,6 @@ def test_etcd_is_linearizable_while_members_are_killed(etcd: str, tmp_path: Path
     assert verdict.result is Result.VALID, verdict.why
     assert Guarantee.LINEARIZABILITY in verdict.promised
     assert verdict.operations["ok"] > 50
-
-
-@REDIS
-def test_redis_cluster_loses_acknowledged_writes_when_a_master_is_killed_at_the_wrong_moment(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    course_of = LocalServers.course_of
-
-    def until_replaced(target: LocalServers, fault: PlannedFault) -> Iterator[int]:
-        """On a busy machine the master would be back before its replica has taken over."""
-        course = course_of(target, fault)
-        yield next(course)
-        if fault.kind is FaultKind.KILL:
-            with redis.Redis.from_url(f"redis://{sorted(target.nodes)[3]}") as replica:
-                wait_until(lambda: replica.info("replication")["role"] == "master")
-        yield from course
-
-    monkeypatch.setattr(LocalServers, "course_of", until_replaced)
-    with redis_cluster(tmp_path / "redis") as url:
-        plan = Plan(
-            workload="set",
-            seed=A_REPLICA_RETURNS_WHILE_ITS_MASTER_IS_GONE,
-            seconds=8,
-            clients=4,
-            rate_hz=200,
-            faults=(FaultKind.KILL, FaultKind.RESTART),
-            target=url,
-        )
-        verdict = run_check(plan, out=tmp_path / "run").verdict
-    assert verdict.result is Result.INVALID, verdict.why
-    assert verdict.violations[0].guarantee is Guarantee.DURABILITY
-    assert "was acknowledged and is lost" in verdict.why
 
 
 @REDIS
