@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 import pytest
 
+from kvctl.cluster.cluster import Cluster
+
 DEADLINE_S = 60.0
+
+
+@pytest.fixture(scope="module")
+def two_nodes() -> Iterator[Cluster]:
+    """As `three_nodes`, where a node needs only one beside it. Each request needs both."""
+    with Cluster(nodes=2) as cluster:
+        yield cluster
 
 
 @pytest.fixture

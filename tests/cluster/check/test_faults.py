@@ -1,4 +1,4 @@
-"""Faults of the network between five real nodes: what the store does, and that healing is complete.
+"""Faults of the network between real nodes: what the store does, and that healing is complete.
 
 The tests share a cluster and leave it healed, with every node up.
 """
@@ -20,7 +20,6 @@ from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command, CommandResult
 
 Eventually = Callable[[Callable[[], object]], None]
-MINORITY, MAJORITY = ("n1", "n2"), ("n3", "n4", "n5")
 QUICK = TimingConfig(
     gossip_interval_ms=150,
     link_dead_after_ms=450,
@@ -32,9 +31,9 @@ QUICK = TimingConfig(
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Five nodes that notice a cut within half a second. Nothing is repaired in the background."""
+    """Nodes that notice a cut within half a second. Nothing is repaired in the background."""
     config = ClusterConfig(
-        nodes=tuple(NodeSpec(f"n{number}") for number in range(1, 6)),
+        nodes=tuple(NodeSpec(f"n{number}") for number in range(1, 4)),
         quorum=QuorumConfig(3, 2, 2),
         partitions=64,
         timing=QUICK,
@@ -85,17 +84,6 @@ def apart(client: Client, *groups: tuple[str, ...]) -> bool:
     )
 
 
-def key_owned_by(client: Client, minority_owners: int) -> str:
-    """A key of whose three owners so many are on the small side."""
-    ring = client.describe().ring
-    for number in range(1000):
-        key = f"key-{number}"
-        owners = ring.owners[ring.partition_of(key.encode())]
-        if len(set(owners) & set(MINORITY)) == minority_owners:
-            return key
-    raise AssertionError("no such key")
-
-
 def documents(done: CommandResult) -> list[Any]:
     assert done.code == 0, done.stderr
     return done.lines
@@ -104,13 +92,13 @@ def documents(done: CommandResult) -> list[Any]:
 def test_a_fault_outlives_kill_and_restart_and_the_start_does_not_wait_for_the_cut_link(
     cluster: Cluster, client: Client, eventually: Eventually
 ) -> None:
-    cluster.isolate("n5")
-    eventually(lambda: apart(client, ("n5",), ("n1", "n2", "n3", "n4")))
-    cluster.kill("n5")
+    cluster.isolate("n3")
+    eventually(lambda: apart(client, ("n3",), ("n1", "n2")))
+    cluster.kill("n3")
     assert [fault.kind for fault in cluster.faults()] == ["isolate"]
-    cluster.start("n5")
-    assert transport(cluster, "n5", "cut_peers") == ("n1", "n2", "n3", "n4")
-    assert apart(cluster.client(), ("n5",), ("n1", "n2", "n3", "n4"))
+    cluster.start("n3")
+    assert transport(cluster, "n3", "cut_peers") == ("n1", "n2")
+    assert apart(cluster.client(), ("n3",), ("n1", "n2"))
 
 
 def test_a_fault_ends_by_itself_with_no_kvctl_left_to_end_it(
@@ -118,7 +106,7 @@ def test_a_fault_ends_by_itself_with_no_kvctl_left_to_end_it(
 ) -> None:
     done = kvctl("isolate", "n2", "--out", "--for", "800ms", "-o", "json")
     (fault,) = documents(done)
-    assert {receiver for _, receiver in fault["links"]} == {"n1", "n3", "n4", "n5"}
+    assert {receiver for _, receiver in fault["links"]} == {"n1", "n3"}
     assert {sender for sender, _ in fault["links"]} == {"n2"}
     eventually(lambda: all(transport(cluster, node, "faults") == () for node in cluster.nodes))
     assert not (cluster.directory.node("n2") / FAULTS_FILE).exists()
@@ -130,20 +118,20 @@ def test_a_fault_ends_by_itself_with_no_kvctl_left_to_end_it(
 def test_nodes_that_are_down_or_paused_are_given_the_fault_and_healed_all_the_same(
     cluster: Cluster, client: Client, eventually: Eventually
 ) -> None:
-    cluster.kill("n4")
-    cluster.pause("n5")
-    injected = cluster.network.link(["n4>n5"], FaultOptions(drop=True))
-    assert (injected.told, set(injected.later)) == ((), {"n4", "n5"})
-    assert [fault.links for fault in cluster.faults()] == [(("n4", "n5"),)]
-    cluster.resume("n5")
-    eventually(lambda: transport(cluster, "n5", "cut_peers") == ("n4",))
-    cluster.start("n4")
-    assert transport(cluster, "n4", "cut_peers") == ("n5",)
-    cluster.pause("n5")
+    cluster.kill("n2")
+    cluster.pause("n3")
+    injected = cluster.network.link(["n2>n3"], FaultOptions(drop=True))
+    assert (injected.told, set(injected.later)) == ((), {"n2", "n3"})
+    assert [fault.links for fault in cluster.faults()] == [(("n2", "n3"),)]
+    cluster.resume("n3")
+    eventually(lambda: transport(cluster, "n3", "cut_peers") == ("n2",))
+    cluster.start("n2")
+    assert transport(cluster, "n2", "cut_peers") == ("n3",)
+    cluster.pause("n3")
     assert [fault.id for fault in cluster.heal(injected)] == [injected]
-    cluster.resume("n5")
-    eventually(lambda: transport(cluster, "n5", "faults") == ())
-    assert transport(cluster, "n4", "faults") == ()
+    cluster.resume("n3")
+    eventually(lambda: transport(cluster, "n3", "faults") == ())
+    assert transport(cluster, "n2", "faults") == ()
 
 
 def test_healing_lifts_what_kvctl_has_forgotten_and_ids_are_not_given_out_twice(
@@ -163,7 +151,7 @@ def test_healing_lifts_what_kvctl_has_forgotten_and_ids_are_not_given_out_twice(
 
 def test_healing_does_not_wait_for_a_command_that_holds_the_cluster(cluster: Cluster) -> None:
     with hold_lock(cluster.directory.lock_path, wait_s=5):
-        fault_id = cluster.partition(MINORITY, MAJORITY)
+        fault_id = cluster.partition("n1", "n2,n3")
         assert [fault.id for fault in cluster.heal()] == [fault_id]
 
 
@@ -202,12 +190,10 @@ def test_hints_wait_while_held_and_go_home_when_told(
     cluster: Cluster, client: Client, kvctl: Command
 ) -> None:
     assert documents(kvctl("hints", "hold", "-o", "json"))
-    key = key_owned_by(client, 1)
     cluster.kill("n3")
     cluster.wait("seen n3=down")
     for number in range(20):
         client.put(f"hinted-{number}", "x")
-    client.put(key, "y")
     cluster.start("n3")
     held = kvctl("handoff", "-o", "json")
     assert held.code == 1

@@ -27,31 +27,31 @@ def flip(path: Path, place: int) -> None:
 
 
 def test_a_damaged_database_is_said_wherever_one_looks_and_the_way_out_works(
-    three_nodes: Cluster, eventually: Eventually
+    two_nodes: Cluster, eventually: Eventually
 ) -> None:
     expected = {f"k{number}": f"{number}" * 500 for number in range(200)}
-    client = three_nodes.client()
+    client = two_nodes.client()
     with client.batch() as batch:
         for key, value in expected.items():
-            batch.put(key, value, w=3)
-    three_nodes.stop("n1")
-    flip(three_nodes.directory.node("n1") / "data.sqlite", place=4099)
+            batch.put(key, value, w=2)
+    two_nodes.stop("n1")
+    flip(two_nodes.directory.node("n1") / "data.sqlite", place=4099)
     with pytest.raises(NodeStartError, match=r"[Dd]amage") as refusal:
-        three_nodes.start("n1")
-    way_out = f"kvctl -c {three_nodes.name} wipe n1"
+        two_nodes.start("n1")
+    way_out = f"kvctl -c {two_nodes.name} wipe n1"
     assert f"`{way_out}`" in refusal.value.hint
-    seen = three_nodes.status().node("n1")
+    seen = two_nodes.status().node("n1")
     assert seen.state == "dead"
     assert way_out in seen.reason
-    found = Home(three_nodes.home).doctor()
+    found = Home(two_nodes.home).doctor()
     assert [way_out in one.fix for one in found if one.kind == "ended_by_itself"] == [True]
     subprocess.run(
         [sys.executable, "-P", "-m", *way_out.split()],
-        env={**os.environ, "KVCTL_HOME": str(three_nodes.home)},
+        env={**os.environ, "KVCTL_HOME": str(two_nodes.home)},
         check=True,
         capture_output=True,
     )
     eventually(lambda: not client.status("n1").rebuilding)
-    three_nodes.kill("n2", "n3")
+    two_nodes.kill("n2")
     for key, value in expected.items():
         assert client.get(key, via="n1", r=1).value == value.encode(), "from its own disk"

@@ -31,8 +31,8 @@ NO_LINGER_S = 10
 
 
 @pytest.fixture
-def client(three_nodes: Cluster) -> Client:
-    return three_nodes.client()
+def client(two_nodes: Cluster) -> Client:
+    return two_nodes.client()
 
 
 # ---------------------------------------------------------------------- bytes on sockets
@@ -67,13 +67,13 @@ def stranger() -> CurveKey:
 
 
 def test_a_node_serves_on_whatever_arrives_at_its_sockets_and_counts_it(
-    three_nodes: Cluster,
+    two_nodes: Cluster,
     client: Client,
     eventually: Eventually,
     dealer: Callable[..., zmq.Socket[bytes]],
 ) -> None:
-    spec = three_nodes.config.node("n1")
-    keys = three_nodes.directory.keys
+    spec = two_nodes.config.node("n1")
+    keys = two_nodes.directory.keys
     server = load_public_key(key_path(keys, "n1"))
     ours = load_key(key_path(keys, CLIENT_KEY_NAME))
 
@@ -103,7 +103,7 @@ def test_a_node_serves_on_whatever_arrives_at_its_sockets_and_counts_it(
     friend.send_multipart([b"several", b"parts"])
     malformed = sum(before.clients.malformed.values())
     eventually(lambda: sum(transport().clients.malformed.values()) >= malformed + 5)
-    friend.send(b"\x02" * (three_nodes.config.limits.message_bytes_max + 4096))
+    friend.send(b"\x02" * (two_nodes.config.limits.message_bytes_max + 4096))
     client.put("after the noise", "fine", via="n1")
     assert client.get("after the noise", via="n1").value == b"fine"
     for connection in plain:
@@ -114,9 +114,9 @@ def test_a_node_serves_on_whatever_arrives_at_its_sockets_and_counts_it(
 
 
 def test_a_second_process_on_a_data_directory_is_refused_and_leaves_no_word_of_its_own(
-    three_nodes: Cluster, client: Client
+    two_nodes: Cluster, client: Client
 ) -> None:
-    directory = three_nodes.directory
+    directory = two_nodes.directory
     intruder = subprocess.run(
         [
             *(sys.executable, "-P", "-m", "kvctl_node"),
@@ -129,11 +129,11 @@ def test_a_second_process_on_a_data_directory_is_refused_and_leaves_no_word_of_i
     assert intruder.returncode == 73
     assert b"in use by process" in intruder.stderr
     client.put("undisturbed", "yes", via="n2")
-    three_nodes.kill("n2")
+    two_nodes.kill("n2")
     try:
-        assert "in use" not in three_nodes.status().node("n2").reason
+        assert "in use" not in two_nodes.status().node("n2").reason
     finally:
-        three_nodes.start("n2")
+        two_nodes.start("n2")
 
 
 # ---------------------------------------------------------------------- disks
@@ -158,13 +158,13 @@ def test_a_reserve_that_the_disk_does_not_have_refuses_writes_definitely() -> No
 
 
 def test_closed_standard_streams_are_refused_rather_than_mistaken_for_empty_ones(
-    three_nodes: Cluster,
+    two_nodes: Cluster,
 ) -> None:
-    three_nodes.client().put("line1", "x")
+    two_nodes.client().put("line1", "x")
     script = '"$0" -P -m kvctl put nothing - <&-; echo $?; "$0" -P -m kvctl get line1 >&-; echo $?'
     shell = subprocess.run(
         ["sh", "-c", script, sys.executable],
-        env={**os.environ, "KVCTL_HOME": str(three_nodes.home)},
+        env={**os.environ, "KVCTL_HOME": str(two_nodes.home)},
         capture_output=True,
         timeout=20,
         check=False,
@@ -173,19 +173,19 @@ def test_closed_standard_streams_are_refused_rather_than_mistaken_for_empty_ones
     assert b"error: standard input is closed." in shell.stderr
     assert shell.stderr.count(b"error: ") == 2
     assert b"itself failed" not in shell.stderr
-    assert not three_nodes.client().get("nothing").found
+    assert not two_nodes.client().get("nothing").found
 
 
 def test_ctrl_c_ends_a_load_with_130_and_says_how_far_it_came(
-    three_nodes: Cluster, eventually: Eventually
+    two_nodes: Cluster, eventually: Eventually
 ) -> None:
-    load = start_kvctl(three_nodes.home, "load", stdin=subprocess.PIPE)
+    load = start_kvctl(two_nodes.home, "load", stdin=subprocess.PIPE)
     assert load.stdin is not None
     load.stdin.write('{"key":"begun","value":"1"}\n' + '{"key":"too long","value":"')
     load.stdin.write("x" * (2 << 20) + '"}\n')
     load.stdin.write('{"key":"begun too","value":"1"}\n' * 300)
     load.stdin.flush()
-    client = three_nodes.client()
+    client = two_nodes.client()
     eventually(lambda: client.get("begun too").found)
     load.send_signal(signal.SIGINT)
     _, errors = load.communicate(timeout=NO_LINGER_S)

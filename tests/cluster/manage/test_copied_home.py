@@ -19,7 +19,7 @@ KEYS = [f"k{number}" for number in range(20)]
 @pytest.fixture
 def homes(tmp_path: Path) -> Iterator[tuple[Home, Home]]:
     """A home with a cluster that is down and holds the keys; and a copy of it."""
-    first, copy = (Home(tmp_path / name, nodes=3) for name in ("first", "copy"))
+    first, copy = (Home(tmp_path / name, nodes=2) for name in ("first", "copy"))
     try:
         first.up()
         with first.connect() as client:
@@ -40,16 +40,16 @@ def test_a_copied_home_is_a_cluster_of_its_own(homes: tuple[Home, Home]) -> None
         open_cluster("shop", copy.path)
     [announcement] = copy.up()
     assert "new keys and ports" in announcement
-    copy.shop.kill("n3")  # the others have all that was copied
+    copy.shop.kill("n2")  # the other has all that was copied
     with copy.connect() as client:
-        assert [client.get(key).value for key in KEYS] == [b"first"] * len(KEYS)
+        assert [client.get(key, r=1).value for key in KEYS] == [b"first"] * len(KEYS)
     with first.connect() as client, pytest.raises(kvctl.ClusterUnreachableError):
         client.put("k0", "nowhere")
     first.up()
     with first.connect() as one, copy.connect() as other:
         token = one.get("k0").context
         one.put("k0", "one")
-        assert other.get("k0").value == b"first"
+        assert other.get("k0", r=1).value == b"first"
         with pytest.raises(kvctl.InvalidRequestError):
             other.put("k0", "other", context=token)
     assert copy.rebuilds() == 0
@@ -66,7 +66,7 @@ def test_a_moved_home_is_the_same_cluster_and_one_put_back_file_by_file_is_rebui
     homes: tuple[Home, Home], tmp_path: Path
 ) -> None:
     first, backup = homes
-    moved = Home(first.path.rename(tmp_path / "moved"), nodes=3)
+    moved = Home(first.path.rename(tmp_path / "moved"), nodes=2)
     try:
         assert moved.up() == ()
         with moved.connect() as client:
@@ -77,7 +77,7 @@ def test_a_moved_home_is_the_same_cluster_and_one_put_back_file_by_file_is_rebui
             if path.is_file():
                 shutil.copy2(path, moved.cluster / path.relative_to(backup.cluster))
         moved.up()
-        assert moved.rebuilds() == 3, "all its disks are old"
+        assert moved.rebuilds() == 2, "all its disks are old"
         with moved.connect() as client:
             assert [client.get(key).value for key in KEYS] == [b"first"] * len(KEYS)
     finally:

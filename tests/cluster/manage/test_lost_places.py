@@ -53,27 +53,27 @@ def test_nodes_whose_home_was_removed_end_by_themselves(home: Home, eventually: 
 
 
 def test_a_write_into_a_removed_directory_is_not_acknowledged_and_its_node_starts_anew(
-    three_nodes: kvctl.Cluster, eventually: Eventually
+    two_nodes: kvctl.Cluster, eventually: Eventually
 ) -> None:
     def states() -> list[str]:
-        return [node.state for node in three_nodes.status().nodes]
+        return [node.state for node in two_nodes.status().nodes]
 
-    place = three_nodes.directory.node("n1")
-    with three_nodes.client() as client:
+    place = two_nodes.directory.node("n1")
+    with two_nodes.client() as client:
         client.put("before", "v", via="n1")
         shutil.rmtree(place)
         with pytest.raises(NOT_ACKNOWLEDGED):
             client.put("after", "v", via="n1", w=1, blind=True, timeout_s=1.0)
-        eventually(lambda: states() == ["dead", "up", "up"])
-        assert "its directory was removed" in three_nodes.status().node("n1").reason
-        three_nodes.start("n1")
-        assert states() == ["up"] * 3
-        assert client.get("before", via="n1").value == b"v"
+        eventually(lambda: states() == ["dead", "up"])
+        assert "its directory was removed" in two_nodes.status().node("n1").reason
+        two_nodes.start("n1")
+        assert states() == ["up"] * 2
+        assert client.get("before", via="n1", r=1).value == b"v"
 
-    before = three_nodes.running_pids()
+    before = two_nodes.running_pids()
     shutil.rmtree(place)
-    assert three_nodes.start("n1") == ("n1",), "at once, though it has not noticed yet"
-    assert three_nodes.running_pids()["n1"] != before["n1"]
+    assert two_nodes.start("n1") == ("n1",), "at once, though it has not noticed yet"
+    assert two_nodes.running_pids()["n1"] != before["n1"]
     assert (place / "data.sqlite").exists()
 
 

@@ -25,34 +25,33 @@ def restart_with(
 
 
 def test_nodes_of_another_version_are_named_until_they_are_restarted(
-    three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    restart_with(Release(EARLIER, THIS.protocol), three_nodes, monkeypatch, "n2")
-    assert [node.state for node in three_nodes.status().nodes] == ["up"] * 3
-    assert [node.reason for node in three_nodes.status().nodes] == [
+    restart_with(Release(EARLIER, THIS.protocol), two_nodes, monkeypatch, "n2")
+    assert [node.state for node in two_nodes.status().nodes] == ["up"] * 2
+    assert [node.reason for node in two_nodes.status().nodes] == [
         "",
         f"it still runs kvctl {EARLIER}; kvctl restart --all ends that",
-        "",
     ]
-    (warning,) = three_nodes.up().warnings
+    (warning,) = two_nodes.up().warnings
     assert warning.startswith(f"n2 still runs kvctl {EARLIER}; kvctl restart --all")
-    findings = {one.kind: one.fixable for one in Home(three_nodes.home).doctor()}
+    findings = {one.kind: one.fixable for one in Home(two_nodes.home).doctor()}
     assert findings["other_version"] is False
-    three_nodes.restart("n2")
-    assert not any(node.reason for node in three_nodes.status().nodes)
+    two_nodes.restart("n2")
+    assert not any(node.reason for node in two_nodes.status().nodes)
 
 
 def test_beside_nodes_of_another_protocol_none_is_started_alone(
-    three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    restart_with(Release(EARLIER, "1"), three_nodes, monkeypatch)
-    before = three_nodes.running_pids()
+    restart_with(Release(EARLIER, "1"), two_nodes, monkeypatch)
+    before = two_nodes.running_pids()
     refused = f"still runs? kvctl {EARLIER}, and {VERSION} cannot talk to them"
-    for change in (three_nodes.restart, three_nodes.wipe):
+    for change in (two_nodes.restart, two_nodes.wipe):
         with pytest.raises(ClusterUnreachableError, match=refused):
             change("n1")
     with pytest.raises(ClusterUnreachableError, match=refused):
-        three_nodes.up()
-    assert three_nodes.running_pids() == before
-    three_nodes.restart()
-    assert three_nodes.up().warnings == ()
+        two_nodes.up()
+    assert two_nodes.running_pids() == before
+    two_nodes.restart()
+    assert two_nodes.up().warnings == ()
