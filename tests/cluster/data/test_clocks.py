@@ -1,13 +1,19 @@
-"""A client whose time stands still, on real processes."""
+"""A client and real time: a clock that stands still, and when a lost connection is known.
+
+What versions and quorums promise is tested in scenarios, on pure classes and in simulation.
+"""
 
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 
 import pytest
 
 from kvctl.cluster.cluster import Cluster
-from kvctl_node.errors import StoreError
+from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
+
+Eventually = Callable[[Callable[[], object]], None]
 
 
 @pytest.mark.parametrize("wall_s", [0.0, 4e9], ids=["1970", "2096"])
@@ -41,3 +47,35 @@ def test_a_client_whose_clock_stands_still_is_served_and_gives_up_in_time(
         monkeypatch.undo()
         three_nodes.resume("n1", "n2", "n3")
         three_nodes.wait("ready")
+
+
+def test_a_strict_put_without_its_quorum_is_indefinite_until_the_dead_are_known_then_definite(
+    three_nodes: Cluster, eventually: Eventually
+) -> None:
+    client = three_nodes.client()
+    client.put("ledger", "balanced")
+    three_nodes.kill("n2", "n3")
+    try:
+        # A closed connection is known at once; what a put may say before that is "may be".
+        try:
+            client.put("ledger", "early", mode="strict", via="n1", timeout_s=1.0)
+        except (IndeterminateError, UnavailableError):
+            pass
+        eventually(lambda: not any(one.reachable for one in client.status("n1").peers.values()))
+        for number in range(20):
+            with pytest.raises(UnavailableError):
+                client.put("ledger", f"refused {number}", mode="strict", via="n1")
+    finally:
+        three_nodes.start("n2", "n3")
+    for node in three_nodes.nodes:
+        read = client.get("ledger", r=3, via=node, repair="blocking")
+        assert not [v for v in read.siblings if (v.value or b"").startswith(b"refused")]
+
+
+def test_a_client_that_was_idle_while_a_node_restarted_asks_it_anew(three_nodes: Cluster) -> None:
+    client = three_nodes.client()
+    client.put("anew", "value", w=3)
+    for node in three_nodes.nodes:
+        assert client.get("anew", via=node).found
+    three_nodes.restart("n3")
+    assert client.get("anew", via="n3", timeout_s=5.0).value == b"value"

@@ -20,7 +20,8 @@ from kvctl.errors import PortTakenError
 from kvctl_node.runtime.open_files import allow_connections
 from tests.ports import free_ports
 
-CONNECTIONS = 2000
+CONNECTIONS = 1100
+"""More than `select` can watch, and than a process may usually open."""
 PASSWORD = "a secret"
 AUTH = b"*2\r\n$4\r\nAUTH\r\n$8\r\na secret\r\n"
 
