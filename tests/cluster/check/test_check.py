@@ -8,7 +8,6 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -17,6 +16,7 @@ from kvctl.cluster.cluster import Cluster
 from kvctl.experiments.check.run.fault_schedule import DiskHarm, FaultKind, PlannedFault
 from kvctl.experiments.check.targets.cluster_faults import course_of
 from kvctl_node.errors import InvalidRequestError
+from tests.cli.cli_run import Command
 from tests.cluster.command_process import start_kvctl
 
 TIMEOUT_S = 120
@@ -30,26 +30,20 @@ def without_reports(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "matplotlib", None)
 
 
-def verdict_of(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
-    process = start_kvctl(home, "check", *arguments, "-o", "json")
-    out, err = process.communicate(timeout=TIMEOUT_S)
-    assert out, err
-    return json.loads(out), process.returncode
-
-
-def test_a_cluster_of_its_own_keeps_its_promises_and_the_files_say_the_same(
-    tmp_path: Path,
+def test_the_files_of_a_run_say_the_same_as_its_verdict(
+    three_nodes: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    options = ("--nodes", "3", "--time", "8s", "--rate", "100", "--faults", "kill,partition")
-    run = str(tmp_path / "run")
-    verdict, code = verdict_of(tmp_path, "set", *options, "--seed", "5", "--out", run, "--edn")
-    assert (verdict["verdict"], code) == ("valid", 0), verdict["why"]
+    """The README has a cluster of its own checked, whose nodes are also killed."""
+    monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
+    kvctl, run = Command(monkeypatch), str(tmp_path / "run")
+    options = ("--time", "4s", "--rate", "100", "--faults", "partition", "--seed", "5", "--edn")
+    done = kvctl("check", "set", "-c", three_nodes.name, *options, "--out", run, "-o", "json")
+    verdict = done.document
+    assert (verdict["verdict"], done.code) == ("valid", 0), verdict["why"]
     assert verdict["operations"]["ok"] > 50
-    assert {one["kind"]: one["hits"] > 0 for one in verdict["faults"]} == {
-        "kill": True,
-        "partition": True,
-    }
-    assert verdict_of(tmp_path, "--analyse", run) == (verdict, code)
+    assert {one["kind"]: one["hits"] > 0 for one in verdict["faults"]} == {"partition": True}
+    again = kvctl("check", "--analyse", run, "-o", "json")
+    assert (again.document, again.code) == (verdict, 0)
     lines = map(json.loads, (tmp_path / "run" / "history.jsonl").read_text().splitlines())
     last_reader = 8  # of single replicas
     replicas = [
@@ -57,8 +51,8 @@ def test_a_cluster_of_its_own_keeps_its_promises_and_the_files_say_the_same(
     ]
     assert {len(some) for some in replicas} <= {2, 3}, "R and W are 2, N is 3"
     written = str(tmp_path / "run" / "history.edn")
-    imported, _ = verdict_of(tmp_path, "set", "--import", written, "--demand", "recency")
-    assert imported["operations"] == verdict["operations"]
+    imported = kvctl("check", "set", "--import", written, "--demand", "recency", "-o", "json")
+    assert imported.document["operations"] == verdict["operations"]
 
 
 def test_an_interrupt_ends_the_load_and_still_gives_the_verdict(tmp_path: Path) -> None:
@@ -75,10 +69,13 @@ def test_an_interrupt_ends_the_load_and_still_gives_the_verdict(tmp_path: Path) 
     assert json.loads(out)["verdict"] == "valid"
 
 
-def test_a_running_cluster_is_checked_with_c_and_left_running(three_nodes: Cluster) -> None:
+def test_a_running_cluster_is_checked_with_c_and_left_running(
+    three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     options = ("--time", "1s", "--rate", "200", "-c", three_nodes.name)
-    verdict, code = verdict_of(three_nodes.home, "counter", *options)
-    assert (verdict["verdict"], verdict["faults"], code) == ("valid", [], 0)
+    monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
+    done = Command(monkeypatch)("check", "counter", *options, "-o", "json")
+    assert (done.document["verdict"], done.document["faults"], done.code) == ("valid", [], 0)
     assert three_nodes.status().healthy
 
 
@@ -153,3 +150,4 @@ def test_a_pause_ends_though_another_fault_has_killed_one_of_its_nodes(
     three_nodes.kill("n1")
     assert next(course) == 2
     assert three_nodes.status().node("n2").state != "paused"
+    three_nodes.start("n1")

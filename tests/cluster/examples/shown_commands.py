@@ -40,8 +40,13 @@ _PROMPT = "$ "
 _CODE = "    "
 _PORT = "6380"
 """The one that pages name. A free one is taken in its place."""
-_LIGHTER = {"kvctl check ": " --rate 100 --seed 5", "kvctl bench ": " --time 300ms --keys 1000"}
+_LIGHTER = {
+    "kvctl check ": " --rate 100 --seed 5",
+    "kvctl check set ": " --nodes 3 --time 6s",  # that of the README has its full size
+    "kvctl bench ": " --time 300ms --keys 1000",
+}
 """How a command begins → what is typed behind it. Of an option given twice, the later counts."""
+_STARTING = ("kvctl up", "kvctl check", "kvctl run")
 _INTERRUPT = "^C"
 _LEFT_EARLY = 130
 _PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)
@@ -159,14 +164,19 @@ class Reader:
         return self._cluster.sub("default", text) if self._cluster else text
 
 
+def has_own_cluster(page: str) -> bool:
+    """Whether its first command starts one."""
+    commands = shown_commands(page)
+    return bool(commands) and commands[0].command.startswith(_STARTING)
+
+
 @contextmanager
 def reader_of(page: str, shared: Cluster, folder: Path) -> Iterator[Reader]:
-    """A page that begins with `kvctl up` is read on a machine without clusters, all others with the
-    shared one, which is made as new."""
+    """A page that starts a cluster of its own is read on a machine without clusters, all others
+    with the shared one, which is made as new."""
     for file in _TOML.findall(page):
         (folder / "mine.toml").write_text(file, encoding="utf-8")
-    commands = shown_commands(page)
-    if not commands or not commands[0].command.startswith("kvctl up"):
+    if not has_own_cluster(page):
         shared.reset()
         yield Reader(shared.home, folder, shared.name)
         return
@@ -206,7 +216,7 @@ def check_page(page: str, shared: Cluster, folder: Path, *, seen_in: str = "") -
             else:
                 _run_python(reader, folder, file)
         if tests:
-            _run_python(reader, folder, "-m", "pytest", "-q", *tests)
+            _run_python(reader, folder, "-m", "pytest", "-q", "-p", "no:hypothesispytest", *tests)
 
 
 def _run_python(reader: Reader, folder: Path, *arguments: str | Path) -> None:

@@ -1,4 +1,7 @@
-"""What the pages of the manual invite to type does what they say, on real nodes."""
+"""What the pages of the manual invite to type does what they say, on real nodes.
+
+These pages share a cluster. Those that start one are in `test_manual_from_nothing.py`.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +11,19 @@ import pytest
 
 from kvctl.cluster.cluster import Cluster
 from tests.cluster.examples.__main__ import PAGES, README
-from tests.cluster.examples.shown_commands import agrees, check_page, has_examples, shown_commands
+from tests.cluster.examples.shown_commands import (
+    agrees,
+    check_page,
+    has_examples,
+    has_own_cluster,
+    shown_commands,
+)
 
 TEXTS = {name: path.read_text(encoding="utf-8") for name, path in PAGES.items() if name != README}
+SHARING = [name for name, text in TEXTS.items() if has_examples(text) and not has_own_cluster(text)]
 
 
-@pytest.mark.parametrize("name", [name for name, text in TEXTS.items() if has_examples(text)])
+@pytest.mark.parametrize("name", SHARING)
 def test_what_a_page_shows_works_and_prints_what_stands_there(
     name: str, three_nodes: Cluster, tmp_path: Path
 ) -> None:

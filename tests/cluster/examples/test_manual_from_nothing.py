@@ -1,0 +1,16 @@
+"""Pages of the manual that start a cluster do what they say, on a machine that has none."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from kvctl.cluster.cluster import Cluster
+from tests.cluster.examples.shown_commands import check_page, has_own_cluster
+from tests.cluster.examples.test_manual import TEXTS
+
+
+@pytest.mark.parametrize("name", [name for name, text in TEXTS.items() if has_own_cluster(text)])
+def test_what_a_page_shows_works_and_prints_what_stands_there(name: str, tmp_path: Path) -> None:
+    check_page(TEXTS[name], Cluster(), tmp_path)
