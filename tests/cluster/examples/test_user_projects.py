@@ -154,7 +154,9 @@ class Project:
         )
 
     def pytest(self, *files: str) -> tuple[int, str]:
-        done = self.python("-m", "pytest", "-q", *files)
+        """With temporary files of its own, or it would clear away those of all earlier runs."""
+        own = f"--basetemp={self.directory / 'tmp'}"
+        done = self.python("-m", "pytest", "-q", "-p", "no:hypothesispytest", own, *files)
         return done.returncode, done.stdout + done.stderr
 
 
