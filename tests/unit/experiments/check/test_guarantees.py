@@ -88,7 +88,14 @@ def test_a_last_read_without_one_acknowledged_addition_is_a_loss(workload: str, 
         (Guarantee.DURABILITY, "0 write a | 0 write b saw= | 1 read {} final", "a,b", "b"),
         (Guarantee.REFUSALS, "0 fail write a | 1 read {}", "-", "a"),
         (Guarantee.REFUSALS, "0 write a | 1 read {}", "a", "x"),
+        (Guarantee.REFUSALS, "0 write a | 1 read {} | 0 write b", "a", "b"),
         (Guarantee.DELETES, "0 write a | 0 delete - saw=a | 1 read {} final", "-", "a"),
+        (
+            Guarantee.DELETES,
+            "0 write a | 0 info write b saw=a | 2 delete - saw=b | 1 read {} final",
+            "-",
+            "a",
+        ),
         (Guarantee.RECENCY, "0 write a | 0 write b | 1 read {}", "b", "a"),
         (Guarantee.READ_YOUR_WRITES, "0 write a | 0 read {}", "a", "-"),
         (Guarantee.MONOTONIC_READS, "0 write a | 0 info write b | 1 read b | 1 read {}", "b", "a"),
@@ -120,6 +127,8 @@ def test_one_read_keeps_a_promise_and_another_breaks_it(
             "0 write a | 0 info write b saw=a | 2 write c saw=b | 1 read c final",
         ),
         (Guarantee.DURABILITY, "0 write a | 0 delete - | 2 write c saw=- | 1 read c final"),
+        # A delete without an answer may not have been stored.
+        (Guarantee.DELETES, "0 write a | 0 info delete - saw=a | 1 read a final"),
         # Only one's own writes count, and one's own reads.
         (Guarantee.READ_YOUR_WRITES, "0 write a | 1 read -"),
         (Guarantee.MONOTONIC_READS, "0 write a | 1 read a | 1 read a | 2 read -"),
@@ -127,6 +136,11 @@ def test_one_read_keeps_a_promise_and_another_breaks_it(
 )
 def test_what_looks_like_a_broken_promise_may_be_none(guarantee: Guarantee, story: str) -> None:
     assert result_of(told(*one_by_one(story)), guarantee) is Result.VALID
+
+
+def test_a_refused_write_that_is_read_is_named_as_refused() -> None:
+    verdict = check(told(*one_by_one("0 fail write a | 1 read a")), "register")
+    assert "was refused, and a was read" in verdict.why
 
 
 def test_a_read_during_a_write_may_miss_it() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
 from collections.abc import Iterable, Sequence
 from itertools import count
 from sys import getsizeof
@@ -76,6 +75,8 @@ def random_history(
             begun += 1
             f = rng.choice(["read", "read", changes[0], changes[0 if each_value_once else -1]])
             value = values.pop() if each_value_once else rng.choice("abc")
+            if f == "cas":
+                value = f"[{rng.choice('abc')};{value}]"
             under_way[process] = (f, "-" if f in ("read", "delete") else value)
             lines.append(f"{process} invoke {f} {under_way[process][1]}")
     return told(*lines)
@@ -106,6 +107,13 @@ def test_the_answer_agrees_with_trying_every_order_on_two_thousand_histories(
     rng = random.Random(16)
     histories = (random_history(rng, each_value_once=each_value_once) for _ in range(2000))
     assert min(agreed_answers("register", histories).values()) > 200
+
+
+@pytest.mark.slow
+def test_the_answer_agrees_where_values_are_compared_and_swapped() -> None:
+    rng = random.Random(16)
+    histories = (random_history(rng, changes=("write", "cas")) for _ in range(500))
+    assert min(agreed_answers("register", histories).values()) > 30
 
 
 @pytest.mark.slow
@@ -149,6 +157,8 @@ def test_a_stale_read_is_refuted_by_three_operations_out_of_hundreds() -> None:
         # A write without an answer may appear late, but not come and go.
         ("0 info write a | 1 read - | 1 read a", True),
         ("0 info write a | 1 read - | 1 read a | 1 read -", False),
+        # A swap shows that it has taken effect, as a read does.
+        ("0 info write a | 1 cas [a;b] | 1 read b", True),
         # One copy has no siblings.
         ("0 write a | 1 write b | 0 read a,b", False),
     ],
@@ -167,24 +177,21 @@ def test_a_search_that_may_not_look_further_says_so_and_the_verdict_is_unknown()
 
 
 @pytest.mark.slow
-def test_ten_thousand_operations_on_a_hundred_keys_are_judged_in_seconds() -> None:
+def test_ten_thousand_operations_on_a_hundred_keys_are_judged_within_the_budget() -> None:
     history = OneCopy(random.Random(5), "register", clients=20, keys=100).run(10_000)
-    began_s = time.process_time()
-    verdict = check(history, "register", promised=["linearizability", "recency"])
-    assert time.process_time() - began_s < 10
+    promised = ["linearizability", "recency"]
+    verdict = check(history, "register", promised=promised, states_max=2 * 10_000)
     assert verdict.result is Result.VALID
 
 
 @pytest.mark.slow
-def test_a_set_of_thousands_of_elements_takes_little_memory_and_time() -> None:
+def test_a_set_of_thousands_of_elements_takes_few_and_small_states() -> None:
     """Jepsen's usual one: everything is added to one key, and read in the end."""
     elements = [f"v{number}" for number in range(5000)]
     added = [f"0 {kind} add {one}" for one in elements for kind in ("invoke", "ok")]
     read = ["1 invoke read -", f"1 ok read [{';'.join(elements)}]"]
     history = told(*added, *read * 10)
-    began_s = time.process_time()
-    assert check(history, "set").result is Result.VALID
-    assert time.process_time() - began_s < 5
+    assert check(history, "set", states_max=2 * 5000).result is Result.VALID
     model = MODELS["set"].informed_by(history.operations)
     state = model.initial
     for one in history.operations:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterable
+from itertools import chain, permutations
+from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from kvctl.check import History, Result, check
 from kvctl.experiments.check.history.edn import Keyword, write_edn
@@ -50,23 +51,59 @@ def test_what_nobody_has_read_came_after_all_reads(end: str, result: Result) -> 
     assert verdict.result is result
 
 
-@given(st.integers(0, 2**32))
-def test_transactions_of_one_copy_have_an_order(seed: int) -> None:
-    rng = random.Random(seed)
-    lists: dict[int, list[int]] = {key: [] for key in range(3)}
-    entries = []
-    for number in range(20):
-        begin, done = [], []
-        for step in range(rng.randint(1, 4)):
-            key = rng.randrange(3)
-            if rng.random() < 0.5:
-                lists[key].append(10 * number + step)
-                begin.append([Keyword("append"), key, 10 * number + step])
-                done.append(begin[-1])
-            else:
-                begin.append([Keyword("r"), key, None])
-                done.append([Keyword("r"), key, list(lists[key])])
-        for kind, value in (("invoke", begin), ("ok", done)):
-            entries.append({"type": Keyword(kind), "value": value, "process": number})
-    text = write_edn([{Keyword(name): one for name, one in each.items()} for each in entries])
-    assert check(History(lines_from_edn(text)), "append").result is Result.VALID
+Transaction = list[list[Any]]
+"""Its steps: [`append`, key, element] or [`r`, key, the elements that were read]."""
+
+
+def interleaved(rng: random.Random) -> list[Transaction]:
+    """A few transactions on two lists, whose steps a single copy has taken in turns."""
+    transactions = [
+        [[rng.choice(["append", "r"]), rng.randrange(2), 10 * number + step] for step in range(3)]
+        for number in range(rng.randint(2, 4))
+    ]
+    turns = [steps for steps in map(iter, transactions) for _ in range(3)]
+    rng.shuffle(turns)
+    lists: dict[int, list[int]] = {0: [], 1: []}
+    for step in map(next, turns):
+        f, key, element = step
+        if f == "append":
+            lists[key].append(element)
+        else:
+            step[2] = [*lists[key]]
+    return transactions
+
+
+def fit_one_by_one(transactions: Iterable[Transaction]) -> bool:
+    """Whether every read is right if they run in this order."""
+    lists: dict[int, list[int]] = {0: [], 1: []}
+    for f, key, value in chain.from_iterable(transactions):
+        if f == "append":
+            lists[key].append(value)
+        elif value != lists[key]:
+            return False
+    return True
+
+
+def history_of(transactions: list[Transaction]) -> History:
+    """All begin before the first one ends."""
+    entries = [
+        {
+            Keyword("type"): Keyword(kind),
+            Keyword("process"): process,
+            Keyword("value"): [[Keyword(f), key, value] for f, key, value in steps],
+        }
+        for kind in ("invoke", "ok")
+        for process, steps in enumerate(transactions)
+    ]
+    return History(lines_from_edn(write_edn(entries)))
+
+
+@pytest.mark.slow
+def test_the_verdict_agrees_with_trying_every_order() -> None:
+    rng, answers = random.Random(16), []
+    for _ in range(300):
+        transactions = interleaved(rng)
+        answers.append(any(map(fit_one_by_one, permutations(transactions))))
+        verdict = check(history_of(transactions), "append")
+        assert (not verdict.violations) == answers[-1], transactions
+    assert 50 < sum(answers) < 250
