@@ -49,7 +49,8 @@ def test_the_same_seed_finds_the_same_way() -> None:
 
 
 def test_what_cannot_be_is_not_found() -> None:
-    way = find(read_claim("clients(cart) > 9"), read_settings(), runs_max=3)
+    """The runs of this seed also heal links, which no search above does."""
+    way = find(read_claim("clients(cart) > 9"), read_settings(["seed=9"]), runs_max=3)
     assert way.run is None
     assert way.runs == 3
 
