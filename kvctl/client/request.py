@@ -53,6 +53,7 @@ from kvctl_node.protocol.client_messages import (
     StatusDone,
 )
 
+_OVERWRITE = int(PutKind.OVERWRITE)
 _HINT_INDETERMINATE = "read the key to see whether it was stored; putting it again is safe."
 _HINT_MAY_DOUBLE = (
     "read the key before you write it again: if it was stored, the same write, with --blind or an "
@@ -141,6 +142,13 @@ class Pending(msgspec.Struct, eq=False):
     """The user's callback, called once when done."""
     on_settled: Callable[[Pending], None] | None = None
     """The bookkeeping of a batch, called before `on_done`; both at the end of a pass."""
+    retry_at: float = 0.0
+    """No node is asked again before this time."""
+
+    @property
+    def overwrites(self) -> bool:
+        """Whether it replaces whatever its coordinator finds."""
+        return isinstance(self.request, ClientPut) and self.request.kind == _OVERWRITE
 
     def wait(self) -> None:
         """Block until done, without raising the request's error."""

@@ -13,6 +13,10 @@ One pass (`turn`):
 
 Nothing happens between passes: the loop runs while somebody waits (`wait`) or submits into a full
 batch. It belongs to one thread. In a forked child it connects again.
+
+**An overwrite does not succeed while another attempt of it can still act.** That attempt could
+replace what is written next. So if a node dies that may have forwarded it, the retry waits until
+the attempt has expired. And a late success of an earlier attempt waits for the end of the retry.
 """
 
 from __future__ import annotations
@@ -281,7 +285,8 @@ class RequestLoop:
             return  # the answer to an attempt that was given up; the request is finished
         if type(reply) in pending.answer:
             pending.reply = reply
-            self._finish(pending, now)
+            if connection.name == pending.node or not pending.overwrites:
+                self._finish(pending, now)
         elif type(reply) is not Failed:
             self._break(connection, "sent an answer of another kind", now)
         elif connection.name == pending.node:
@@ -320,7 +325,8 @@ class RequestLoop:
             self._settled.append(pending)
 
     def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
-        pending.error = error
+        if pending.reply is None:  # else an earlier attempt has succeeded late
+            pending.error = error
         self._finish(pending, now)
 
     # ------------------------------------------------------------ choosing and losing nodes
@@ -369,6 +375,9 @@ class RequestLoop:
                 continue
             if pending.request.id not in fresh:
                 pending.give_up_attempt()
+                if pending.overwrites and self.router.may_be_forwarded(pending):
+                    pending.node, pending.retry_at = None, pending.attempt_ends
+                    continue
             self._assign(pending, now)
 
     def _connect_wanted(self) -> None:
@@ -388,7 +397,8 @@ class RequestLoop:
             if now >= pending.deadline:
                 self._on_deadline(pending, now)
             elif pending.node is None:
-                self._assign(pending, now)
+                if now >= pending.retry_at:
+                    self._assign(pending, now)
             elif now >= pending.attempt_ends:
                 self._on_attempt_over(pending, now)
         for connection in list(self.router.connections.values()):

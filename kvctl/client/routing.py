@@ -30,7 +30,7 @@ from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.request import Pending
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Level, no_such_center
-from kvctl_node.protocol.client_messages import ClientPut, PutKind
+from kvctl_node.protocol.client_messages import ClientPut
 
 if TYPE_CHECKING:
     from kvctl.client.cluster_map import ClusterMap
@@ -44,7 +44,6 @@ CROWDED_FROM = 32
 CROWDED_FACTOR = 2
 """A crowded node has at least this many times the requests of the least busy one."""
 
-_OVERWRITE = int(PutKind.OVERWRITE)
 _HEALTHY, _TO_CONNECT, FAILED_BEFORE, _STUCK, _SILENT = range(5)
 _FAR = _TO_CONNECT + 0.5
 """A node of another data center comes after those near that may well answer, and before those that
@@ -99,7 +98,7 @@ class Router:
         if not owners:
             return None
         owner = owners[0] if pending.writes else owners[rotation % len(owners)]
-        if owner.crowded and _may_move(pending):
+        if owner.crowded and not pending.overwrites:
             return min(owners, key=attrgetter("outstanding"))
         return owner
 
@@ -135,6 +134,10 @@ class Router:
             connection.name != pending.node and connection.name not in pending.avoided
             for connection in self._candidates(pending)
         )
+
+    def may_be_forwarded(self, pending: Pending) -> bool:
+        """Whether the node that is asked is not known to own the key."""
+        return self.map is None or pending.node not in self.map.owners_of(pending.key)
 
     def count_under_way(self, in_flight: Iterable[Pending]) -> None:
         """Set each connection's count of requests that were sent and not answered."""
@@ -208,12 +211,6 @@ def _rank(connection: Connection, pending: Pending, now: float) -> int | None:
         return _TO_CONNECT if age_s < CONNECT_PATIENCE_S else _STUCK
     failed_before = connection.changed_at < pending.started_at
     return FAILED_BEFORE if failed_before or age_s >= RECONNECT_AFTER_S else None
-
-
-def _may_move(pending: Pending) -> bool:
-    """Whether any owner serves the request as well as its usual one."""
-    request = pending.request
-    return not isinstance(request, ClientPut) or request.kind != _OVERWRITE
 
 
 def _describe(connection: Connection) -> str:

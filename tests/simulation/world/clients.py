@@ -3,6 +3,7 @@
 They behave as the client library does. A request is asked of one node; a definite refusal is taken
 to another node under the same attempt number; silence ends the attempt, whose deadline the nodes
 know, and the next attempt carries a higher number. Each client has a wall clock of its own.
+They are harder on the nodes in one thing: when a node dies, they repeat every put at once.
 """
 
 from __future__ import annotations

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
@@ -155,6 +156,23 @@ def test_an_attempt_expires_on_the_wire_before_the_next_one_begins(
     assert expires_at() + skew_s <= pending.attempt_ends
 
 
+@pytest.mark.parametrize(
+    ("knows_owners", "blind", "timeout_s", "waits"),
+    [(False, False, 1.0, True), (True, False, DEADLINE_S, False), (False, True, DEADLINE_S, False)],
+)
+def test_an_overwrite_that_a_dead_node_may_have_forwarded_expires_before_its_retry(
+    cluster: ScriptedCluster, knows_owners: bool, blind: bool, timeout_s: float, waits: bool
+) -> None:
+    """Else it could replace what was written after the retry was acknowledged."""
+    first_asked(cluster, "hang up", applying=False)
+    client = cluster.client(timeout_s=timeout_s)
+    if knows_owners:
+        client.batch()
+    client.put("k", b"v", blind=blind)
+    first = min(cluster.received(ClientPut), key=lambda put: put.attempt)
+    assert (first.deadline_ms <= time.time() * 1000) == waits
+
+
 def test_a_put_has_no_second_attempt_where_the_first_could_not_expire_in_time(
     cluster: ScriptedCluster,
 ) -> None:
@@ -230,7 +248,7 @@ def test_a_refusal_after_a_lost_attempt_leaves_the_put_indeterminate(
 
 
 @pytest.mark.parametrize("is_late_answer_good", [True, False])
-def test_of_a_node_that_is_late_only_a_success_ends_the_request(
+def test_of_a_node_that_is_late_only_a_success_counts_and_only_once_the_retry_is_over(
     cluster: ScriptedCluster, is_late_answer_good: bool
 ) -> None:
     retried = threading.Event()
@@ -252,9 +270,11 @@ def test_of_a_node_that_is_late_only_a_success_ends_the_request(
 
     cluster.script(answer)
     put = cluster.client(timeout_s=1.0).put("k", b"v")
-    first, second = asked
+    first, second, *_ = asked
     assert put.coordinator == (first if is_late_answer_good else second).name
     assert first is not second
+    if is_late_answer_good:  # an unanswered retry could replace what is written next
+        assert all(one.deadline_ms <= time.time() * 1000 for one in cluster.received(ClientPut))
 
 
 @pytest.mark.parametrize(("level", "repeated_by"), [("local", {"n1"}), ("each", {"n2", "n3"})])
