@@ -7,10 +7,10 @@ import pytest
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind, ScanDone
-from kvctl_node.protocol.repair_messages import MerkleReply
+from kvctl_node.protocol.repair_messages import HandoffPut, MerkleReply
 from kvctl_node.replication.replica.doubted_copies import DOUBTED_MAX
 from tests.scenarios.answers import failure_of, values
-from tests.scenarios.repair.repairing import cut_off, damage, events, restart, store, version
+from tests.scenarios.repair.repairing import cut_off, damage, events, restart, store, version, watch
 
 
 def doubted(cluster, name):
@@ -138,6 +138,17 @@ def test_a_node_with_too_many_damaged_records_rebuilds_itself(cluster):
     cluster.heal()
     assert cluster.run_until(lambda: not replica.unproven and not replica.doubted, 60)
     assert sorted(values(cluster.get("n1", keys[-1], r=3))) == ["v1", "v2"]
+
+
+def test_a_hint_whose_note_was_damaged_brings_the_copy_that_took_its_place(cluster):
+    cut_off(cluster, "n3")
+    cluster.put("n1", "k", "v1")
+    damage(cluster, "n1", "k")
+    cluster.put("n2", "k", "v2")
+    cluster.kill("n2")
+    sent = watch(cluster, HandoffPut)
+    cluster.heal()
+    assert cluster.run_until(lambda: bool(sent), 10)
 
 
 def test_a_hint_whose_note_was_damaged_does_not_outlast_its_target(cluster):

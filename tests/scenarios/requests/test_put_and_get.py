@@ -220,6 +220,13 @@ def test_a_blocking_read_answers_only_once_the_merge_is_at_a_quorum(cluster):
     assert sum(copy is not None for copy in cluster.copies("k").values()) >= 2
 
 
+def test_a_blocking_read_counts_the_copy_of_its_coordinator_once_that_is_mended(cluster):
+    cluster.tap = losing("n1", ReplicaPut, HandoffPut)
+    cluster.put("n2", "k", "v")
+    cluster.kill("n3")
+    assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["v"]
+
+
 @pytest.mark.slow
 def test_every_acknowledged_write_survives_killing_each_node_in_turn(cluster):
     for number in range(30):

@@ -7,10 +7,11 @@ from kvctl_node.causality.siblings import decode_context
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind, ScanDone
-from kvctl_node.protocol.peer_messages import ReplicaPut
+from kvctl_node.protocol.peer_messages import ReplicaGetReply, ReplicaPut
 from kvctl_node.protocol.repair_messages import HandoffPut
 from tests.contexts import includes
 from tests.scenarios.answers import failure_of, values
+from tests.scenarios.members.steered_moves import KEY, Stage
 from tests.scenarios.repair.repairing import agree_on, losing
 from tests.simulation.options import TIMING
 
@@ -45,6 +46,35 @@ def test_a_delayed_first_attempt_whose_retry_was_overwritten_does_not_bring_its_
     cluster.send("n1", first)
     assert isinstance(cluster.answer(first.id), PutDone)
     assert values(cluster.get("n3", "k", r=3)) == ["new"]
+
+
+def test_a_delayed_first_attempt_is_not_taken_back_if_it_alone_has_superseded_a_value(cluster):
+    """That value would be gone, and nothing left that has seen it."""
+    cluster.isolate(["n1"])
+    cluster.put("n1", "k", "only here", kind=PutKind.BLIND, w=1)
+    first = cluster.put_request("k", "old", **FIRST)
+    assert isinstance(cluster.put("n2", "k", "old", **AGAIN), PutDone)
+    cluster.put("n2", "k", "new")
+    cluster.heal()
+    cluster.send("n1", first)
+    assert failure_of(cluster.answer(first.id)) == FailureKind.INDETERMINATE
+
+
+def test_a_retry_under_way_when_owners_change_gives_no_second_dot_in_the_name_of_another_node():
+    """That node would use the same dot for its next write."""
+    stage = Stage()
+    cluster = stage.cluster
+    cluster.put(stage.a, KEY, "v", **FIRST)
+    cluster.put(stage.b, KEY, "beside", kind=PutKind.BLIND)
+    before = cluster.copies(KEY)[stage.b]
+    stage.lose(ReplicaGetReply, to=[stage.c])
+    retry = cluster.put_request(KEY, "v", **AGAIN)
+    cluster.send(stage.c, retry)
+    cluster.run_for(0.01)
+    stage.lose((), to=[])
+    stage.learn(stage.pending)
+    assert isinstance(cluster.answer(retry.id), PutDone)
+    assert cluster.copies(KEY)[stage.b] == before
 
 
 def test_a_scan_does_not_show_a_first_attempt_whose_retry_was_deleted(cluster):
