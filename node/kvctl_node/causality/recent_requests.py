@@ -18,8 +18,9 @@ While an owner is away, nothing is settled. Then it matters which requests may h
                                    a copy that is away
 
 A node that restarts cannot know which requests it had answered. Before it drops any of a key, it
-marks its last ones, which then stay too (`after_restart`). If another node reaches the cap first,
-they are dropped, and a retry that was applied elsewhere can show as a sibling again.
+marks its last ones, which then stay too (`after_restart`). They are dropped if the cap is reached
+first: at another node, or here before the answer. Then a retry that was applied elsewhere can show
+as a sibling again.
 
 The cap is `HARD_CAP_FACTOR` times `entries_max`, and what goes is told (an event). `floor_ms` is
 the stamp of the youngest pair that was dropped. What may have been dropped can no longer be decided
