@@ -144,6 +144,8 @@ class Pending(msgspec.Struct, eq=False):
     """The bookkeeping of a batch, called before `on_done`; both at the end of a pass."""
     retry_at: float = 0.0
     """No node is asked again before this time."""
+    late: tuple[str, ...] = ()
+    """Nodes that may still answer an attempt that was given up."""
 
     @property
     def overwrites(self) -> bool:

@@ -14,9 +14,9 @@ One pass (`turn`):
 Nothing happens between passes: the loop runs while somebody waits (`wait`) or submits into a full
 batch. It belongs to one thread. In a forked child it connects again.
 
-**An overwrite does not succeed while another attempt of it can still act.** That attempt could
-replace what is written next. So if a node dies that may have forwarded it, the retry waits until
-the attempt has expired. And a late success of an earlier attempt waits for the end of the retry.
+**No attempt of an overwrite should act after its success**: it could replace what is written next.
+So if a node dies that may have forwarded it, the retry waits until that attempt has expired. And if
+a node answers that was late before, the success waits until the retry is answered or has expired.
 """
 
 from __future__ import annotations
@@ -285,11 +285,11 @@ class RequestLoop:
             return  # the answer to an attempt that was given up; the request is finished
         if type(reply) in pending.answer:
             pending.reply = reply
-            if connection.name == pending.node or not pending.overwrites:
+            if connection.name not in pending.late or not pending.overwrites:
                 self._finish(pending, now)
         elif type(reply) is not Failed:
             self._break(connection, "sent an answer of another kind", now)
-        elif connection.name == pending.node:
+        elif connection.name == pending.node and pending.reply is None:
             # By a node that is no longer waited for it would say nothing about the others.
             self._on_failed(pending, reply, now)
 
@@ -325,8 +325,7 @@ class RequestLoop:
             self._settled.append(pending)
 
     def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
-        if pending.reply is None:  # else an earlier attempt has succeeded late
-            pending.error = error
+        pending.error = error
         self._finish(pending, now)
 
     # ------------------------------------------------------------ choosing and losing nodes
@@ -375,7 +374,7 @@ class RequestLoop:
                 continue
             if pending.request.id not in fresh:
                 pending.give_up_attempt()
-                if pending.overwrites and self.router.may_be_forwarded(pending):
+                if pending.overwrites and self.router.may_be_forwarded(pending, now):
                     pending.node, pending.retry_at = None, pending.attempt_ends
                     continue
             self._assign(pending, now)
@@ -394,7 +393,10 @@ class RequestLoop:
         for pending in list(self._in_flight.values()):
             if pending.done:
                 continue
-            if now >= pending.deadline:
+            if pending.reply is not None and now >= pending.attempt_ends:
+                self._take_back(pending)  # it has succeeded late, and its retry has expired
+                self._finish(pending, now)
+            elif now >= pending.deadline:
                 self._on_deadline(pending, now)
             elif pending.node is None:
                 if now >= pending.retry_at:
@@ -435,6 +437,7 @@ class RequestLoop:
             return
         # A put without another node goes to the same one again: its last attempt has expired.
         pending.give_up_attempt()
+        pending.late = (*pending.late, connection.name)
         if other is not None:
             pending.avoided = (*pending.avoided, connection.name)
         self._assign(pending, now)

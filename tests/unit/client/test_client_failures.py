@@ -7,21 +7,25 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from random import Random
 from typing import Any
 
 import pytest
 import zmq
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from kvctl.client import request_loop, routing
 from kvctl.client.request import ATTEMPT_LEAST_S, plan_attempt
 from kvctl.errors import ClusterUnreachableError, exit_code_of
+from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import FailureKind, IndeterminateError, StoreError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, ClientRequest, Failed
 from tests.unit.client.scripted_node import (
     DEADLINE_S,
     NAMES,
+    PARTITIONS,
     ScriptedCluster,
     ScriptedNode,
     Silence,
@@ -156,21 +160,55 @@ def test_an_attempt_expires_on_the_wire_before_the_next_one_begins(
     assert expires_at() + skew_s <= pending.attempt_ends
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("knows_owners", "blind", "timeout_s", "waits"),
-    [(False, False, 1.0, True), (True, False, DEADLINE_S, False), (False, True, DEADLINE_S, False)],
+    [(False, False, 3.0, True), (True, False, DEADLINE_S, False), (False, True, DEADLINE_S, False)],
 )
 def test_an_overwrite_that_a_dead_node_may_have_forwarded_expires_before_its_retry(
-    cluster: ScriptedCluster, knows_owners: bool, blind: bool, timeout_s: float, waits: bool
+    cluster: ScriptedCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    knows_owners: bool,
+    blind: bool,
+    timeout_s: float,
+    waits: bool,
 ) -> None:
     """Else it could replace what was written after the retry was acknowledged."""
+    monkeypatch.setattr(routing, "OWNERS_KNOWN_S", DEADLINE_S if knows_owners else 0.0)
     first_asked(cluster, "hang up", applying=False)
-    client = cluster.client(timeout_s=timeout_s)
-    if knows_owners:
-        client.batch()
-    client.put("k", b"v", blind=blind)
+    cluster.client(timeout_s=timeout_s).put("k", b"v", blind=blind)
     first = min(cluster.received(ClientPut), key=lambda put: put.attempt)
     assert (first.deadline_ms <= time.time() * 1000) == waits
+
+
+def test_where_not_all_own_a_key_only_the_map_tells_who_forwards(cluster: ScriptedCluster) -> None:
+    _, builder = cluster.parts()
+    config = replace(cluster.config(), quorum=QuorumConfig(n=1, r=1, w=1))
+    router, known = routing.Router(config, None, Random(1)), cluster.client().describe()
+    pending = builder.put("k", b"v", builder.put_terms())
+
+    def forwarders() -> list[str]:
+        asked = [replace(pending, node=name) for name in NAMES]
+        return [one.node for one in asked if router.may_be_forwarded(one, pending.started_at)]
+
+    assert forwarders() == NAMES
+    router.set_map(known._replace(ring=replace(known.ring, owners=(("n2",),) * PARTITIONS)))
+    assert forwarders() == ["n1", "n3"]
+
+
+@pytest.mark.slow
+def test_a_late_success_is_not_taken_for_that_of_a_retry_at_the_same_node(
+    cluster: ScriptedCluster,
+) -> None:
+    def answer(node: ScriptedNode, request: ClientPut) -> ClientReply:
+        if request.attempt:
+            raise Silence
+        wait_until(lambda: time.time() * 1000 > request.deadline_ms + 200, "it was sent again")
+        return node.answer(request)
+
+    cluster.script(answer)
+    cluster.client(timeout_s=4.0).put("k", b"v", via="n1")
+    assert all(one.deadline_ms <= time.time() * 1000 for one in cluster.received(ClientPut))
 
 
 def test_a_put_has_no_second_attempt_where_the_first_could_not_expire_in_time(
@@ -270,7 +308,7 @@ def test_of_a_node_that_is_late_only_a_success_counts_and_only_once_the_retry_is
 
     cluster.script(answer)
     put = cluster.client(timeout_s=1.0).put("k", b"v")
-    first, second, *_ = asked
+    first, second = asked
     assert put.coordinator == (first if is_late_answer_good else second).name
     assert first is not second
     if is_late_answer_good:  # an unanswered retry could replace what is written next
