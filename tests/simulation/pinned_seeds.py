@@ -16,6 +16,7 @@ PINNED_SEEDS: Final = {
     910721: "the oracle did not know that a restarted node sorts its hints by the map it had",
     12300467: "the oracle did not let an answer cover all attempts of a write that it superseded",
     16004646: "a vote that only a person could end was taken for a move that hangs",
+    30025106: "the oracle counted a joiner toward every read, though its move was taken back",
     20002: "R = N, and W = 1",
     20003: "two nodes",
     20007: "members come and go while all processes die",

@@ -190,7 +190,7 @@ class DiskOracle:
 
     def _note_holder(self, key: bytes, record: Record, now_s: float) -> None:
         oracle = self._oracle
-        owners, history = self._world.owners_of(key), oracle.history(key)
+        rows, history = self._world.rows_of(key), oracle.history(key)
         for dot in history.known_with(dots_of(record.content)):
             version = history.versions[dot]
             version.holders.add(self._name)
@@ -198,7 +198,9 @@ class DiskOracle:
                 continue
             if remembered(record.recent).find(*version.write.request) is not None:
                 version.remembered_by.add(self._name)
-                if oracle.quorums.are_known_to_all(version.remembered_by.intersection(owners)):
+                # In both rows of a move: it may yet be taken back.
+                knowing = map(version.remembered_by.intersection, rows)
+                if all(map(oracle.quorums.are_known_to_all, knowing)):
                     version.settled_s = now_s
 
     def _judge_repetition(self, history: KeyHistory, version: Version, now_s: float) -> None:

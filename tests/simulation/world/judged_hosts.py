@@ -56,6 +56,10 @@ class JudgedHosts(VirtualHosts):
             owners = self._owners[newest.hash, key] = rows[self.partition_of(key)]
         return owners
 
+    def rows_of(self, key: bytes) -> set[tuple[str, ...]]:
+        """Its owners; while it moves, the old ones and the new ones."""
+        return {self._newest_map().old.rows[self.partition_of(key)], self.owners_of(key)}
+
     def ever_owned(self, key: bytes) -> set[str]:
         """Everybody who owns the key or did."""
         rows = [self.owners_of(key), *(row for (_, one), row in self._owners.items() if one == key)]
