@@ -302,8 +302,7 @@ def error_of_fork(pending: Pending) -> StoreError:
 
 def _hint_of_unknown_fate(pending: Pending) -> str:
     """What to do about a write that may have been applied: only an overwrite can be repeated."""
-    request = pending.request
-    repeatable = not isinstance(request, ClientPut) or request.kind == PutKind.OVERWRITE
+    repeatable = pending.overwrites or not pending.writes
     return _HINT_INDETERMINATE if repeatable else _HINT_MAY_DOUBLE
 
 
