@@ -25,7 +25,7 @@ import zmq
 from kvctl.client.node_sockets import NodeSockets, Socket
 from kvctl.client.request import Pending
 from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX
-from kvctl_node.protocol.codec import encode_requests
+from kvctl_node.protocol.codec import encode_frame
 
 _EVENTS, _POLLOUT = int(zmq.EVENTS), int(zmq.POLLOUT)
 _HANDSHAKE_FAILED = (
@@ -149,7 +149,7 @@ class Connection:
             return False
         while self.unsent:
             taken = self._fitting()
-            frame = encode_requests([pending.request for pending in self.unsent[:taken]])
+            frame = encode_frame([pending.request for pending in self.unsent[:taken]])
             try:
                 self.socket.send(frame, zmq.NOBLOCK)
             except zmq.Again:

@@ -1,10 +1,9 @@
 """Virtual machines that run real `Node` objects: disk, process, clocks, and the turn.
 
-A turn is what the runtime's loop does: handle everything that waits (links, then peers' frames,
-then clients' requests), do what is due, commit, and only then send. A machine can be made to die
-between any two of these steps, to stop handling anything for a while (SIGSTOP), or to be slow, so
-that a turn takes time and the next finds a queue. Its disk outlives its process; it may be full,
-fail, flip bits, be wiped, or be put back to an older state.
+A turn is what the runtime's loop does: handle everything that waits, commit, and only then send. A
+machine can be made to die between any two of these steps, to stop handling anything for a while
+(SIGSTOP), or to be slow, so that a turn takes time and the next finds a queue. Its disk outlives
+its process; it may be full, fail, flip bits, be wiped, or be put back to an older state.
 
 Every machine's clocks may run off from the others' by a constant within the stated bound.
 """
@@ -12,10 +11,8 @@ Every machine's clocks may run off from the others' by a constant within the sta
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum
-from operator import itemgetter
 
 import msgspec
 
@@ -29,7 +26,7 @@ from kvctl_node.membership.identity import IS_COPY, open_identity
 from kvctl_node.ownership.ring.key_hash import partition_of
 from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.ownership.topology.founding import founding_uuid
-from kvctl_node.ports import Instant
+from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.admin_messages import NewMember
 from kvctl_node.protocol.client_messages import (
@@ -38,8 +35,7 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.protocol.codec import (
     decode_each_reply,
-    encode_replies,
-    encode_requests,
+    encode_frame,
 )
 from kvctl_node.protocol.peer_frames import decode_requests
 from kvctl_node.protocol.peer_messages import (
@@ -50,7 +46,6 @@ WALL_START_MS = 1_700_000_000_000
 CLIENT = b"client"
 LOOKS_EVERY = 16
 """A look takes half as long as a turn, and what is broken in a node stays so."""
-Handling = Callable[[Node, Instant], None]
 
 
 class DeathStep(Enum):
@@ -66,14 +61,6 @@ class DeathStep(Enum):
     """All is stored, some are told."""
 
 
-class Queue(Enum):
-    """What waits for a turn, in the order in which a turn takes it."""
-
-    LINKS = 0
-    FRAMES = 1
-    REQUESTS = 2
-
-
 @dataclass
 class Host:
     """A machine. Everything but `node` and what waits in `inbox` outlives the process."""
@@ -82,8 +69,8 @@ class Host:
     storage: MemoryStorageEngine
     node: Node | None = None
     paused: bool = False
-    inbox: list[tuple[int, Handling]] = field(default_factory=list)
-    """What arrived and was not handled yet: (`Queue` number, what to do)."""
+    inbox: list[Arrivals] = field(default_factory=list)
+    """What arrived and was not handled yet."""
     turn_s: float = 0.0
     """How long a turn takes; meanwhile what arrives has to wait."""
     busy_until_s: float = 0.0
@@ -202,7 +189,7 @@ class VirtualHosts:
         host.known_actor_epoch = max(host.known_actor_epoch, identity.actor_epoch)
         host.node = Node(self.config, identity, host.storage, random.Random(self.rng.random()))
         host.node.start(self.now_of(host))
-        self._turn(host, [])
+        self._turn(host, Arrivals())
         for other in self.running():
             if other != name:
                 self.notice_link(name, other, True)
@@ -272,11 +259,7 @@ class VirtualHosts:
 
         def notice() -> None:
             if host.lives == life:
-                self._enqueue(
-                    name,
-                    Queue.LINKS,
-                    lambda node, now: node.on_link(peer, connected, now),
-                )
+                self._enqueue(name, Arrivals(links=[(peer, connected)]))
 
         if self.link_notice_s:
             self.time.after(self.link_notice_s, notice)
@@ -286,19 +269,17 @@ class VirtualHosts:
     # ------------------------------------------------------------ turns
 
     def arrive(self, receiver: str, frame: PeerFrame) -> None:
-        self._enqueue(receiver, Queue.FRAMES, lambda node, now: node.on_peer_frame(frame, now))
+        self._enqueue(receiver, Arrivals(frames=[frame]))
 
     def send(self, via: str, *requests: ClientRequest) -> None:
         """Hand a client's frame to a node, now; a node without process loses it."""
-        arrived = decode_requests(encode_requests(list(requests)))
-        self._enqueue(
-            via, Queue.REQUESTS, lambda node, now: node.on_client_requests(CLIENT, arrived, now)
-        )
+        arrived = decode_requests(encode_frame(list(requests)))
+        self._enqueue(via, Arrivals(requests=[(CLIENT, arrived)]))
 
-    def _enqueue(self, name: str, queue: Queue, handling: Handling) -> None:
+    def _enqueue(self, name: str, arrived: Arrivals) -> None:
         host = self.hosts[name]
         if host.node is not None:
-            host.inbox.append((queue.value, handling))
+            host.inbox.append(arrived)
             self._take_turn(host)
 
     def _take_turn(self, host: Host) -> None:
@@ -314,18 +295,16 @@ class VirtualHosts:
             host.busy_until_s = now_s + host.turn_s
             self.time.at(host.busy_until_s, lambda: self._take_turn(host) if host.wanted else None)
         waiting, host.inbox = host.inbox, []
-        if len(waiting) > 1:
-            waiting.sort(key=itemgetter(0))
-        self._turn(host, [handling for _, handling in waiting])
+        links = [link for one in waiting for link in one.links]
+        frames = [frame for one in waiting for frame in one.frames]
+        requests = [of_client for one in waiting for of_client in one.requests]
+        self._turn(host, Arrivals(links, frames, requests))
 
-    def _turn(self, host: Host, handlings: list[Handling]) -> None:
+    def _turn(self, host: Host, arrivals: Arrivals) -> None:
         """One turn of a node: handle, persist, then send."""
         node = host.node
         assert node is not None
-        now = node.begin_turn(self.now_of(host))
-        for handling in handlings:
-            handling(node, now)
-        node.timers.on_tick(now, woken=not handlings)
+        now = node.turn(arrivals, self.now_of(host))
         host.turns += 1
         if self.checks_invariants and host.turns % LOOKS_EVERY == 0:
             node.check_invariants()
@@ -365,11 +344,9 @@ class VirtualHosts:
         if told_max is not None:
             clients = clients[: told_max - len(peers)]
         for receiver, messages in peers:
-            self.network.send(
-                host.name, receiver, node.ring_epoch, messages, outbox.trace.encoded()
-            )
+            self.network.send(host.name, receiver, node.ring_epoch, messages, outbox.trace.encoded)
         for replies in clients:
-            for reply in decode_each_reply(encode_replies(replies)):
+            for reply in decode_each_reply(encode_frame(replies)):
                 self.on_reply(host.name, reply)
         for event in outbox.events:
             self.on_event(host.name, event)

@@ -12,7 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from kvctl.lab.virtual_time import VirtualTime
-from kvctl_node.protocol.peer_frames import decode_peer_frame, encode_peer_frame
+from kvctl_node.protocol.codec import encode_frame
+from kvctl_node.protocol.peer_frames import decode_peer_frame
 from kvctl_node.protocol.peer_messages import (
     PeerFrame,
     PeerMessage,
@@ -103,7 +104,7 @@ class VirtualNetwork:
         return bool(quality.loss) and self._rng.random() < quality.loss
 
     def _carry(self, frame: PeerFrame, receiver: str, base_s: float) -> None:
-        data = encode_peer_frame(frame)
+        data = encode_frame(frame)
         arrives_s = base_s + self._rng.uniform(*self.latency_s)
         if self.witness is not None:
             for message in frame.messages:

@@ -5,7 +5,7 @@
     the client's frame comes in
        1 runtime/event_loop                          a turn: take in, handle, COMMIT, then send
        2 runtime/sockets/zmq_transport               the node's sockets, over CURVE
-       3 protocol/peer_frames                        a frame is decoded into requests
+       3 protocol/codec                              a frame is decoded into requests
        4 core/node                                   hands each to the part that understands it
     it finds its nodes
        5 requests/checks                             is the request sound?

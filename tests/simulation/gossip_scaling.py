@@ -26,7 +26,7 @@ from kvctl_node.membership.failure_detector import window_ms
 from kvctl_node.membership.gossip import Gossip
 from kvctl_node.membership.gossip_targets import ProbeOrder
 from kvctl_node.membership.member import Member, StateKey, member_id
-from kvctl_node.protocol.peer_frames import encode_peer_frame
+from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.peer_messages import GossipDigest, PeerFrame, PeerMessage, Ping, PingAck
 
 SIZES = (10, 100, 256)
@@ -115,7 +115,7 @@ class Crowd:
             right.on_deltas(deltas.deltas, now_s)
 
     def _send(self, sender: str, messages: list[PeerMessage]) -> None:
-        self.sent_bytes += len(encode_peer_frame(PeerFrame(sender, 1, messages, self._clock)))
+        self.sent_bytes += len(encode_frame(PeerFrame(sender, 1, messages, self._clock)))
 
     def rounds_until_known(self) -> int:
         """Change something at one member; rounds until all have it."""
@@ -146,8 +146,8 @@ def _trace_clock(members: int) -> bytes:
         other = TraceClock(f"n{index}")
         for _ in range(300):
             other.advance()
-        clock.merge(other.name, other.encoded())
-    return clock.encoded()
+        clock.merge(other.name, other.encoded)
+    return clock.encoded
 
 
 def measure(members: int, *, seed: int = 1, changes: int = CHANGES) -> Scaling:

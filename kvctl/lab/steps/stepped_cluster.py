@@ -24,7 +24,7 @@ from kvctl.lab.steps.message_words import GOSSIP, listed, text_of
 from kvctl.lab.steps.usage import StepError
 from kvctl.lab.steps.watched_cluster import WatchedCluster
 from kvctl.lab.virtual_client import VirtualClient
-from kvctl.lab.virtual_hosts import DeathStep, Queue
+from kvctl.lab.virtual_hosts import DeathStep
 from kvctl.output.text.durations import format_duration
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -342,10 +342,8 @@ class SteppedCluster(WatchedCluster):
     def forget(self, name: str, key: bytes) -> None:
         """Let a node drop its copy of a deleted key, which the real one does only when all members
         agree."""
-        partition = self.ring.partition_of(key)
-        self._enqueue(
-            name, Queue.REQUESTS, lambda node, now: node.parts.replica.forget(partition, key)
-        )
+        self.node(name).parts.replica.forget(self.ring.partition_of(key), key)
+        self._take_turn(self.hosts[name])
 
     def change(self, wanted: WantedChange) -> None:
         """Start new machines, let members hand over what they have and leave, or own more or less.

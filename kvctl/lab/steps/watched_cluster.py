@@ -46,9 +46,9 @@ from kvctl_node.protocol.client_messages import (
     GetDone,
     PutDone,
 )
+from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, LinkFault
-from kvctl_node.protocol.peer_frames import encode_peer_frame
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 
 LATENCY_S = 0.0002
@@ -199,7 +199,7 @@ class WatchedCluster(VirtualCluster):
             sender=frame.sender,
             receiver=receiver,
             message=message,
-            data=encode_peer_frame(frame),
+            data=encode_frame(frame),
             told=self._reader.read(frame.sender, receiver, message),
             step=self.steps,
         )

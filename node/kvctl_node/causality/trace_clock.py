@@ -15,8 +15,8 @@ writes, and no decision is ever taken by a trace clock. So it may be bounded mor
   clusters an arrow from a node that has long told nothing can be missing; none is ever false;
 * at most `ENTRIES_MAX` nodes are remembered, those that changed last.
 
-It costs almost nothing while there are no events. The encoded clock is kept until an entry changes,
-and a receiver skips bytes that are equal to the last ones from that sender.
+It costs almost nothing while there are no events. The clock is encoded when it changes, and a
+receiver skips bytes that are equal to the last ones from that sender.
 
 A node's count starts at (generation - 1) * 2**20: it is not durable, and an event of a later life
 must not look like one of an earlier. Source: Mattern, "Virtual Time and Global States of
@@ -52,7 +52,8 @@ class TraceClock:
         self._counters: dict[str, int] = {}
         if name:
             self._counters[name] = (generation - 1) * EVENTS_PER_LIFE
-        self._encoded: bytes | None = None
+        self.encoded = self._as_carried()
+        """The clock as a frame carries it."""
         self._last_of: dict[str, bytes] = {}
         """Sender → the bytes merged last."""
 
@@ -60,19 +61,15 @@ class TraceClock:
         """An event happens: its stamp."""
         if self.name:
             self._counters[self.name] += 1
-            self._encoded = None
+            self.encoded = self._as_carried()
         return dict(self._counters)
 
-    def encoded(self) -> bytes:
-        """The clock as a frame carries it."""
-        if self._encoded is None:
-            latest = islice(reversed(self._counters.items()), FRAME_ENTRIES_MAX)
-            carried = dict(latest)
-            if self.name and self.name not in carried:
-                carried.popitem()
-                carried[self.name] = self._counters[self.name]
-            self._encoded = _encode(carried) if carried else b""
-        return self._encoded
+    def _as_carried(self) -> bytes:
+        carried = dict(islice(reversed(self._counters.items()), FRAME_ENTRIES_MAX))
+        if self.name and self.name not in carried:
+            carried.popitem()
+            carried[self.name] = self._counters[self.name]
+        return _encode(carried) if carried else b""
 
     def merge(self, sender: str, encoded: bytes) -> None:
         """A frame came: its sender's events up to now came before whatever happens next here.
@@ -88,7 +85,7 @@ class TraceClock:
                 if known is not None and name != self.name:
                     del counters[name]
                 counters[name] = count
-                self._encoded = None
+        self.encoded = self._as_carried()
         self._last_of[sender] = encoded
         while len(counters) > ENTRIES_MAX:
             del counters[next(name for name in counters if name != self.name)]
@@ -99,7 +96,7 @@ class TraceClock:
         """Assert that the own entry is there and all bounds are kept."""
         assert not self.name or self.name in self._counters
         assert len(self._counters) <= ENTRIES_MAX
-        assert len(self.encoded()) <= ENCODED_BYTES_MAX
+        assert len(self.encoded) <= ENCODED_BYTES_MAX
 
 
 def decode_trace_clock(encoded: bytes) -> dict[str, int]:

@@ -3,13 +3,10 @@
 `Node` is a pure state machine. The process or simulation that runs it has these duties, in this
 order, once per turn:
 
-1. `begin_turn`;
-2. hand it what came in: links first, since they tell whom to trust (`on_link`), then the frames of
-   peers, which answer older requests (`on_peer_frame`), then new requests (`on_client_requests`);
-3. let its `timers` do whatever has fallen due;
-4. commit the storage, through `observer.commit` while somebody asks what is done; if that fails,
+1. hand it what came in (`turn`);
+2. commit the storage, through `observer.commit` while somebody asks what is done; if that fails,
    forget the outbox and stop for good;
-5. only then send what is in the `outbox`, and clear it.
+3. only then send what is in the `outbox`, and clear it.
 
 Its only sources of time and randomness are the `Instant` of each call and one `random.Random`.
 """
@@ -35,7 +32,7 @@ from kvctl_node.core.timers import Timers
 from kvctl_node.core.wiring import NodeParts, offer_commands
 from kvctl_node.errors import FailureKind, ProtocolError
 from kvctl_node.membership.identity import EPOCHS_UNSEEN, NodeIdentity
-from kvctl_node.ports import Instant, StorageEngine
+from kvctl_node.ports import Arrivals, Instant, StorageEngine
 from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import (
@@ -188,9 +185,13 @@ class Node:
         self.parts.anti_entropy.start(now)
         self.timers.on_tick(now)
 
-    def begin_turn(self, now: Instant) -> Instant:
-        """What the turn before has committed takes force. Returns the turn's time, by the clock of
-        the cluster: all that is handled has it."""
+    def turn(self, arrivals: Arrivals, now: Instant) -> Instant:
+        """Handle what came in, then what has fallen due. Returns the turn's time, by the clock of
+        the cluster: all that is handled has it.
+
+        What the turn before has committed takes force first. Links come next, since they tell whom
+        to trust; then the frames of peers, which answer older requests; then new requests.
+        """
         now = self._clock.read(now)
         chain = self._agreement.chain
         if chain.newest is not chain.in_force:
@@ -201,6 +202,13 @@ class Node:
         )
         if self._serves_data and not served:
             self._membership.ask_all(now)
+        for peer, connected in arrivals.links:
+            self.on_link(peer, connected, now)
+        for frame in arrivals.frames:
+            self.on_peer_frame(frame, now)
+        for client, requests in arrivals.requests:
+            self.on_client_requests(client, requests, now)
+        self.timers.on_tick(now, woken=not any(arrivals))
         return now
 
     def _take_force(self, now: Instant) -> None:

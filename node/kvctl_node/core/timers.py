@@ -37,6 +37,8 @@ class Timers:
         """`lose` is told of each peer that fell silent, and why that is thought."""
         self.wanted = True
         """Whether this turn has to look at them, whatever the time."""
+        self.has_looked = True
+        """Whether the last turn did. Then the storage and the process are looked after, too."""
         self.knows_ring = False
         """Without the ring nobody knows whose the data is, and it is left alone."""
         self.of_process: Sequence[Timed] = ()
@@ -50,14 +52,15 @@ class Timers:
         self._reaping, self._strays, self._handoff = parts.reaping, parts.strays, parts.handoff
         self._shared, self._doubted = parts.replica.shared, parts.replica.doubted
 
-    def on_tick(self, now: Instant, *, woken: bool = False) -> bool:
-        """Do whatever has fallen due; False if it was no time to look. HOT PATH.
+    def on_tick(self, now: Instant, *, woken: bool = False) -> None:
+        """Do whatever has fallen due, if it is time to look. HOT PATH.
 
         `woken`: nothing came in, so a timer has woken the node.
         """
         is_time = woken or now.monotonic_s >= self.look_s
-        if not (is_time or self.wanted or self._doubted.is_news):
-            return False
+        self.has_looked = is_time or self.wanted or self._doubted.is_news
+        if not self.has_looked:
+            return
         self.wanted, self.look_s = False, now.monotonic_s + INTERVAL_S
         for part in self.of_process:
             part.on_tick(now)
@@ -69,7 +72,6 @@ class Timers:
             for peer in self._membership.on_tick(now):
                 self._lose(peer, "silent", now)
             self._shared.nobody_keeps_hints = self._membership.nobody_keeps_hints
-        return True
 
     def _tend_data(self, now: Instant) -> None:
         reachable = self._membership.liveness.reachable

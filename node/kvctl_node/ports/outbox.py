@@ -61,29 +61,16 @@ class Outbox:
 
     def send(self, peer: str, message: PeerMessage) -> None:
         """Queue a message for another node."""
-        queue = self.to_peers.get(peer)
-        if queue is None:
-            self.to_peers[peer] = [message]
-        else:
-            queue.append(message)
+        self.to_peers.setdefault(peer, []).append(message)
 
     def send_to_all(self, peers: Iterable[str], message: PeerMessage) -> None:
         """Queue one message for several nodes."""
-        queues = self.to_peers
         for peer in peers:
-            queue = queues.get(peer)
-            if queue is None:
-                queues[peer] = [message]
-            else:
-                queue.append(message)
+            self.to_peers.setdefault(peer, []).append(message)
 
     def reply(self, client: bytes, message: ReplyMessage) -> None:
         """Queue an answer for a client, known by its socket identity."""
-        queue = self.to_clients.get(client)
-        if queue is None:
-            self.to_clients[client] = [message]
-        else:
-            queue.append(message)
+        self.to_clients.setdefault(client, []).append(message)
 
     def reply_all(self, client: bytes, messages: list[ReplyMessage]) -> None:
         """Queue answers for one client, if there are any."""

@@ -22,7 +22,7 @@ need are in `peer_frames`.
 
 from __future__ import annotations
 
-from typing import Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import msgspec
 
@@ -36,20 +36,22 @@ from kvctl_node.protocol.client_messages import (
     ReplyMessage,
 )
 
+if TYPE_CHECKING:
+    from kvctl_node.protocol.peer_messages import PeerFrame
+
 PROTOCOL_VERSION = 5
 
 REASONS = ("empty", "version", "oversized", "truncated", "unknown_message", "malformed")
 """Every `MalformedFrameError.reason`."""
 
-VERSION_BYTE = bytes([PROTOCOL_VERSION])
+_VERSION_BYTE = bytes([PROTOCOL_VERSION])
 _COPY_BELOW_BYTES = 4096
 """Dropping the version byte by copying beats making a memoryview up to about this size."""
 
 _Frame = TypeVar("_Frame")
 _Replies = Annotated[list[ReplyMessage], msgspec.Meta(max_length=MESSAGES_PER_FRAME_MAX)]
 
-encode = msgspec.msgpack.Encoder().encode
-"""A frame without its version byte."""
+_encode = msgspec.msgpack.Encoder().encode
 _replies_decoder: msgspec.msgpack.Decoder[list[ReplyMessage]] = msgspec.msgpack.Decoder(_Replies)
 
 
@@ -63,18 +65,14 @@ class MalformedFrameError(ProtocolError):
         self.reason = reason
 
 
-def encode_requests(requests: list[ClientRequest]) -> bytes:
-    """A frame from a client to a node; at most `MESSAGES_PER_FRAME_MAX` requests."""
-    return VERSION_BYTE + encode(requests)
-
-
-def encode_replies(replies: list[ReplyMessage]) -> bytes:
-    """A frame from a node to a client; at most `MESSAGES_PER_FRAME_MAX` replies."""
-    return VERSION_BYTE + encode(replies)
+def encode_frame(frame: PeerFrame | list[ClientRequest] | list[ReplyMessage]) -> bytes:
+    """What a node tells another, a client asks, or a node answers it; at most
+    `MESSAGES_PER_FRAME_MAX` messages."""
+    return _VERSION_BYTE + _encode(frame)
 
 
 def decode_replies(data: bytes) -> list[ReplyMessage]:
-    """The reverse of `encode_replies`. Raises `MalformedFrameError`."""
+    """A node's frame to a client. Raises `MalformedFrameError`."""
     return decode(_replies_decoder, data)
 
 

@@ -12,7 +12,7 @@ from typing import Annotated
 import msgspec
 
 from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX, ClientRequest
-from kvctl_node.protocol.codec import VERSION_BYTE, decode, encode
+from kvctl_node.protocol.codec import decode
 from kvctl_node.protocol.peer_messages import PeerFrame
 
 _Requests = Annotated[list[ClientRequest], msgspec.Meta(max_length=MESSAGES_PER_FRAME_MAX)]
@@ -20,11 +20,6 @@ _Requests = Annotated[list[ClientRequest], msgspec.Meta(max_length=MESSAGES_PER_
 _requests_decoder: msgspec.msgpack.Decoder[list[ClientRequest]] = msgspec.msgpack.Decoder(_Requests)
 
 decode_peer_frame = partial(decode, msgspec.msgpack.Decoder(PeerFrame))
-"""The reverse of `encode_peer_frame`, of bytes and perhaps their limit."""
+"""Another node's frame, of bytes and perhaps their limit."""
 decode_requests = partial(decode, _requests_decoder)
-"""The reverse of `codec.encode_requests`."""
-
-
-def encode_peer_frame(frame: PeerFrame) -> bytes:
-    """A frame from one node to another."""
-    return VERSION_BYTE + encode(frame)
+"""A client's frame."""

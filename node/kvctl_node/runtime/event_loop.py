@@ -22,7 +22,7 @@ import time
 from kvctl_node.core.node import Node
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.identity import mark_clean_stop
-from kvctl_node.ports import Clock, Instant, StorageEngine
+from kvctl_node.ports import Clock, StorageEngine
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.runtime.garbage_schedule import GarbageSchedule
 from kvctl_node.runtime.huge_pages import HugePages
@@ -61,9 +61,6 @@ class EventLoop:
         self._clock = clock
         self._garbage = GarbageSchedule()
         self._huge_pages = HugePages()
-        self._has_looked = True
-        """Whether the last turn looked after everything that has a timer (`Node.timers`). Then the
-        storage and the process are looked after, too."""
         self._started = self._turn_began = clock.now()
 
     def run(self, stop: StopSignal) -> None:
@@ -77,7 +74,7 @@ class EventLoop:
         try:
             while not stop.requested:
                 idle = not self.turn(self.wait_ms())
-                if self._has_looked:
+                if self._core.timers.has_looked:
                     self._garbage.after_turn(idle=idle)
                     self._huge_pages.after_turn()
             self._transport.unwatch(stop.descriptor)
@@ -86,32 +83,36 @@ class EventLoop:
             self._garbage.end()
 
     def start(self) -> None:
-        """Start the core; what it wants stored and sent at once is."""
-        now = self._clock.now()
-        try:
-            self._core.start(now)
-            self._complete(now)
-        except StorageError:
-            self._core.outbox.clear()
-            raise
+        """Start the core. The first turn stores and sends what it wants at once."""
+        self._core.start(self._clock.now())
+        self.turn(0)
 
     def turn(self, timeout_ms: int) -> bool:
-        """Wait at most `timeout_ms`, then do one turn. False if nothing had come in."""
-        core, arrivals = self._core, self._transport.receive(timeout_ms)
+        """Wait at most `timeout_ms`, then handle, persist, tell, send, and keep house. False if
+        nothing had come in.
+
+        Whoever has an answer finds the events that led to it.
+        """
+        core, outbox = self._core, self._core.outbox
+        arrivals = self._transport.receive(timeout_ms)
         self._turn_began = self._clock.now()
         try:
-            now = core.begin_turn(self._turn_began)
-            for peer, connected in arrivals.links:
-                core.on_link(peer, connected, now)
-            for frame in arrivals.frames:
-                core.on_peer_frame(frame, now)
-            for client, requests in arrivals.requests:
-                core.on_client_requests(client, requests, now)
-            self._has_looked = core.timers.on_tick(now, woken=not any(arrivals))
-            self._complete(now)
+            now = core.turn(arrivals, self._turn_began)
+            if core.observer.active:
+                core.observer.commit(now, self._storage.commit, self._clock.now)
+            else:
+                self._storage.commit()
         except StorageError:
-            core.outbox.clear()
+            outbox.clear()
             raise
+        if outbox.events:
+            self._journal.write(outbox.events, now)
+        if outbox.to_peers or outbox.to_clients:
+            self._transport.send(outbox)
+        outbox.clear()
+        if core.timers.has_looked:
+            # What is left of housekeeping is done in the next turn, however soon that comes.
+            core.timers.wanted = self._storage.maintain()
         self.turns += 1
         return any(arrivals)
 
@@ -136,7 +137,7 @@ class EventLoop:
         """
         if self._core.timers.wanted:
             return 0
-        if self._has_looked or self._transport.holds_frames:
+        if self._core.timers.has_looked or self._transport.holds_frames:
             wait_s = self._core.next_wakeup_s(self._clock.now())
         else:
             wait_s = self._core.timers.look_s - self._turn_began.monotonic_s
@@ -154,22 +155,3 @@ class EventLoop:
         snapshot.huge_page_bytes = self._huge_pages.bytes
         snapshot.turns = self.turns
         snapshot.transport = self._transport.snapshot()
-
-    def _complete(self, now: Instant) -> None:
-        """Persist, then tell, then send, then keep house.
-
-        Whoever has an answer finds the events that led to it.
-        """
-        observer, outbox = self._core.observer, self._core.outbox
-        if observer.active:
-            observer.commit(now, self._storage.commit, self._clock.now)
-        else:
-            self._storage.commit()
-        if outbox.events:
-            self._journal.write(outbox.events, now)
-        if outbox.to_peers or outbox.to_clients:
-            self._transport.send(outbox)
-        outbox.clear()
-        if self._has_looked:
-            # What is left of housekeeping is done in the next turn, however soon that comes.
-            self._core.timers.wanted = self._storage.maintain()

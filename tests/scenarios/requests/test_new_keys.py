@@ -27,7 +27,7 @@ from kvctl_node.protocol.client_messages import (
     PutsDone,
     ReplyMessage,
 )
-from kvctl_node.protocol.codec import encode_replies
+from kvctl_node.protocol.codec import decode_each_reply, decode_replies
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPut, ReplicaPuts
 from kvctl_node.replication.replica import new_copies, renewed_copies
 from kvctl_node.replication.replica import service as replica_service
@@ -120,11 +120,11 @@ def test_what_has_the_same_answer_shares_a_reply(
 ) -> None:
     sent: list[ReplyMessage] = []
 
-    def encode(replies: list[ReplyMessage]) -> bytes:
-        sent.extend(replies)
-        return encode_replies(replies)
+    def decode(data: bytes) -> list[ClientReply]:
+        sent.extend(decode_replies(data))
+        return decode_each_reply(data)
 
-    monkeypatch.setattr(virtual_hosts, "encode_replies", encode)
+    monkeypatch.setattr(virtual_hosts, "decode_each_reply", decode)
     ask(cluster, *puts(cluster, *KEYS[:3], kind=PutKind.BLIND))
     new = puts(cluster, *KEYS[3:], kind=PutKind.BLIND)
     old = puts(cluster, *KEYS[:3], value="w", kind=PutKind.BLIND)

@@ -53,7 +53,7 @@ from kvctl_node.protocol.client_messages import (
     ScanDone,
     StatusDone,
 )
-from kvctl_node.protocol.codec import encode_replies
+from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.peer_frames import decode_requests
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.runtime.security import create_keys, key_path, load_key
@@ -240,7 +240,7 @@ class ScriptedNode:
             with contextlib.suppress(Silence):
                 replies.append(self.on_request(request))
         if replies:
-            socket.send_multipart([client, encode_replies(self.pack(replies))])
+            socket.send_multipart([client, encode_frame(self.pack(replies))])
         self.frames_done += 1
 
     def script(self, answer: Callable[[ClientPut | ClientGet], ClientReply]) -> None:

@@ -20,7 +20,7 @@ from kvctl_node.errors import (
     WrongContextError,
 )
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, ClientRequest, PutDone
-from kvctl_node.protocol.codec import encode_replies
+from kvctl_node.protocol.codec import encode_frame
 from tests.unit.client.scripted_node import (
     DEADLINE_S,
     NAMES,
@@ -175,7 +175,7 @@ def test_a_silent_node_is_avoided_until_it_answers_again(cluster: ScriptedCluste
     [
         (lambda _: b"\x01\xc1garbage", "sent something that is not an answer"),
         (
-            lambda replies: encode_replies([PutDone(replies[0].id, b"", 1, "n1", ())]),
+            lambda replies: encode_frame([PutDone(replies[0].id, b"", 1, "n1", ())]),
             "sent an answer of another kind",
         ),
     ],
@@ -186,7 +186,7 @@ def test_a_node_whose_answer_makes_no_sense_is_dropped_and_another_asked(
     cluster: ScriptedCluster,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("tests.unit.client.scripted_node.encode_replies", answer)
+    monkeypatch.setattr("tests.unit.client.scripted_node.encode_frame", answer)
     with pytest.raises(UnavailableError) as caught:
         cluster.client(timeout_s=1.0).get("k")
     assert caught.value.message.count(told) == len(NAMES)

@@ -58,7 +58,7 @@ from kvctl_node.protocol.client_messages import (
     Description,
     StatusDone,
 )
-from kvctl_node.protocol.codec import decode_each_reply, encode_requests
+from kvctl_node.protocol.codec import decode_each_reply, encode_frame
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
 from kvctl_node.runtime.open_files import allow_open_files, client_files
 
@@ -281,7 +281,7 @@ class LiveFeed:
             async with asyncio.timeout(DEADLINE_S):
                 # Without a connection this waits, so that no questions queue up for a node that is
                 # away.
-                await socket.send(encode_requests(questions))
+                await socket.send(encode_frame(questions))
                 while len(replies) < len(questions):
                     parts = await socket.recv_multipart()
                     for reply in _decoded(parts[-1]):

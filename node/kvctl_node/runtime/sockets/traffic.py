@@ -21,8 +21,9 @@ import msgspec
 import zmq
 
 from kvctl_node.config import LimitsConfig
-from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX
-from kvctl_node.protocol.codec import MalformedFrameError
+from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX, ReplyMessage
+from kvctl_node.protocol.codec import MalformedFrameError, encode_frame
+from kvctl_node.protocol.peer_messages import PeerFrame
 from kvctl_node.protocol.status import TrafficSnapshot
 from kvctl_node.runtime.sockets.socket_poll import SocketPoll
 
@@ -126,7 +127,7 @@ class Inbox(Generic[_Taken]):
 
 def split_into_frames(
     messages: list[_Message],
-    encode: Callable[[list[_Message]], bytes],
+    frame_of: Callable[[list[_Message]], PeerFrame | list[ReplyMessage]],
     limits: LimitsConfig,
     traffic: TrafficCounters,
 ) -> list[tuple[list[_Message], bytes]]:
@@ -136,7 +137,7 @@ def split_into_frames(
     all (`message_bytes_max`). A message that is larger still is dropped and counted.
     """
     if len(messages) <= MESSAGES_PER_FRAME_MAX:
-        data = encode(messages)
+        data = encode_frame(frame_of(messages))
         if len(data) <= limits.frame_bytes_max // 2:
             return [(messages, data)]
         if len(messages) == 1:
@@ -147,6 +148,6 @@ def split_into_frames(
             return []
     middle = len(messages) // 2
     return [
-        *split_into_frames(messages[:middle], encode, limits, traffic),
-        *split_into_frames(messages[middle:], encode, limits, traffic),
+        *split_into_frames(messages[:middle], frame_of, limits, traffic),
+        *split_into_frames(messages[middle:], frame_of, limits, traffic),
     ]

@@ -18,7 +18,8 @@ Invariants:
 from __future__ import annotations
 
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 import zmq
@@ -28,8 +29,8 @@ from kvctl_node.errors import StoreError
 from kvctl_node.ports import Arrivals, Clock, Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientRequest, ReplyMessage
-from kvctl_node.protocol.codec import MalformedFrameError, encode_replies
-from kvctl_node.protocol.peer_frames import decode_peer_frame, decode_requests, encode_peer_frame
+from kvctl_node.protocol.codec import MalformedFrameError
+from kvctl_node.protocol.peer_frames import decode_peer_frame, decode_requests
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 from kvctl_node.protocol.status import LinkSnapshot, TransportSnapshot
 from kvctl_node.runtime.faults.link_delays import HeldFrame, LinkDelays
@@ -44,6 +45,8 @@ from kvctl_node.runtime.sockets.traffic import Inbox, TrafficCounters, split_int
 # Plain integers: combining two members of an enum costs as much as receiving a frame.
 _NOBLOCK = int(zmq.NOBLOCK)
 _MORE = int(zmq.SNDMORE) | _NOBLOCK
+
+_Framing = Callable[[list[PeerMessage]], PeerFrame]
 
 
 class ZmqTransport:
@@ -72,8 +75,6 @@ class ZmqTransport:
         self._poll = SocketPoll()
         self._ready: set[int] = set()
         """Every descriptor that was readable last: of sockets, of monitors, and those watched."""
-        self._trace, self._ring_epoch = b"", 0
-        """What all frames of this turn carry."""
         self.holds_frames = False
         """Whether an injected delay keeps frames back."""
         try:
@@ -177,15 +178,12 @@ class ZmqTransport:
     def send(self, outbox: Outbox) -> None:
         """Hand every message of a turn to its socket. Whoever calls has committed before."""
         if outbox.to_peers:
-            self._trace, self._ring_epoch = outbox.trace.encoded(), outbox.ring_epoch
-            self._send_to_peers(outbox.to_peers)
+            frame_of = partial(PeerFrame, self.name, outbox.ring_epoch, clock=outbox.trace.encoded)
+            self._send_to_peers(outbox.to_peers, frame_of)
         for client, replies in outbox.to_clients.items():
             self._send_to_client(client, replies)
 
-    def _encode(self, messages: list[PeerMessage]) -> bytes:
-        return encode_peer_frame(PeerFrame(self.name, self._ring_epoch, messages, self._trace))
-
-    def _send_to_peers(self, to_peers: Mapping[str, list[PeerMessage]]) -> None:
+    def _send_to_peers(self, to_peers: Mapping[str, list[PeerMessage]], frame_of: _Framing) -> None:
         """What a turn sends to several peers alike is encoded once."""
         links, traffic = self.links.by_peer, self.peer_traffic
         framed: list[PeerMessage] = []
@@ -196,11 +194,11 @@ class ZmqTransport:
                 traffic.dropped["peer_unreachable"] += len(messages)
                 continue
             if self.faults.active:
-                messages = self._past_faults(peer, messages)  # noqa: PLW2901
+                messages = self._past_faults(peer, messages, frame_of)  # noqa: PLW2901
                 if not messages:
                     continue
             if messages != framed:
-                frames = split_into_frames(messages, self._encode, self._limits, traffic)
+                frames = split_into_frames(messages, frame_of, self._limits, traffic)
                 framed = messages if frames and frames[0][0] is messages else []
             for part, data in frames:
                 self._hand_over(link, data, len(part))
@@ -214,7 +212,9 @@ class ZmqTransport:
             self.peer_traffic.sent(messages, len(data))
             link.sent_bytes += len(data)
 
-    def _past_faults(self, peer: str, messages: list[PeerMessage]) -> list[PeerMessage]:
+    def _past_faults(
+        self, peer: str, messages: list[PeerMessage], frame_of: _Framing
+    ) -> list[PeerMessage]:
         """What injected faults leave to be sent now; what they delay is kept for later."""
         departures = self.faults.outgoing(peer, messages)
         if departures is None:
@@ -226,7 +226,7 @@ class ZmqTransport:
             now_s = self._clock.now().monotonic_s
             for wait_ms, waiting in departures.delayed.items():
                 for part, data in split_into_frames(
-                    waiting, self._encode, self._limits, self.peer_traffic
+                    waiting, frame_of, self._limits, self.peer_traffic
                 ):
                     frame = HeldFrame(peer, data, len(part))
                     if not self._delays.hold(frame, now_s + wait_ms / 1000):
@@ -256,7 +256,7 @@ class ZmqTransport:
 
     def _send_to_client(self, client: bytes, replies: list[ReplyMessage]) -> None:
         traffic = self.client_traffic
-        for part, data in split_into_frames(replies, encode_replies, self._limits, traffic):
+        for part, data in split_into_frames(replies, list, self._limits, traffic):
             try:
                 self._reply(client, _MORE)
                 self._reply(data, _NOBLOCK)

@@ -37,28 +37,14 @@ def test_a_later_life_never_repeats_a_count_of_an_earlier_one() -> None:
     assert EVENTS_PER_LIFE > 1_000_000
 
 
-def test_the_encoded_clock_is_made_anew_only_after_a_change() -> None:
-    clock = TraceClock("n1")
-    clock.advance()
-    first = clock.encoded()
-    assert clock.encoded() is first
-    other = TraceClock("n2")
-    other.advance()
-    clock.merge("n2", other.encoded())
-    second = clock.encoded()
-    assert second != first
-    clock.merge("n2", other.encoded())
-    assert clock.encoded() is second
-
-
 def test_the_same_bytes_from_a_sender_are_not_looked_into_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     clock, other = TraceClock("n1"), TraceClock("n2")
     other.advance()
-    clock.merge("n2", other.encoded())
+    clock.merge("n2", other.encoded)
     monkeypatch.setattr("kvctl_node.causality.trace_clock.decode_trace_clock", None)
-    clock.merge("n2", bytes(other.encoded()))
+    clock.merge("n2", bytes(other.encoded))
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 3), st.booleans()), max_size=60))
@@ -75,7 +61,7 @@ def test_a_clock_knows_exactly_the_events_that_came_before(
             pasts[sender][f"n{sender}"] = pasts[sender].get(f"n{sender}", 0) + 1
             assert {name: at for name, at in stamp.items() if at} == pasts[sender]
         if sender != receiver:
-            clocks[receiver].merge(f"n{sender}", clocks[sender].encoded())
+            clocks[receiver].merge(f"n{sender}", clocks[sender].encoded)
             for name, at in pasts[sender].items():
                 pasts[receiver][name] = max(at, pasts[receiver].get(name, 0))
         clocks[receiver].check_invariants()
@@ -87,12 +73,12 @@ def test_a_frame_carries_a_bounded_clock_with_the_own_entry_and_the_latest_chang
     for index in range(2 * ENTRIES_MAX):
         other = TraceClock(f"{LONGEST_NAME}{index:04d}"[-32:], generation=1000)
         other.advance()
-        clock.merge(other.name, other.encoded())
-    carried = decode_trace_clock(clock.encoded())
+        clock.merge(other.name, other.encoded)
+    carried = decode_trace_clock(clock.encoded)
     assert len(carried) == FRAME_ENTRIES_MAX
     assert carried["own"] == 1
     assert f"{LONGEST_NAME}{2 * ENTRIES_MAX - 1:04d}" in carried
-    assert len(clock.encoded()) < ENCODED_BYTES_MAX
+    assert len(clock.encoded) < ENCODED_BYTES_MAX
     assert len(clock.advance()) <= ENTRIES_MAX
 
 

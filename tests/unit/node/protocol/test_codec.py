@@ -29,10 +29,9 @@ from kvctl_node.protocol.codec import (
     MalformedFrameError,
     decode_each_reply,
     decode_replies,
-    encode_replies,
-    encode_requests,
+    encode_frame,
 )
-from kvctl_node.protocol.peer_frames import decode_peer_frame, decode_requests, encode_peer_frame
+from kvctl_node.protocol.peer_frames import decode_peer_frame, decode_requests
 from kvctl_node.protocol.peer_messages import PeerFrame, Ping, ReplicaPutAck
 
 Decode = Callable[[bytes], object]
@@ -90,7 +89,7 @@ def lists_of(kinds: tuple[Kind, ...]) -> st.SearchStrategy[list]:
 
 
 def encode_as_peer(messages: list) -> bytes:
-    return encode_peer_frame(PeerFrame("n1", 7, messages))
+    return encode_frame(PeerFrame("n1", 7, messages))
 
 
 # ------------------------------------------------------------------ round trips
@@ -105,9 +104,9 @@ def test_each_message_type_keeps_every_field(kind: Kind) -> None:
     @given(values_of(kind))
     def check(message: object) -> None:
         if kind in REQUESTS:
-            back = decode_requests(encode_requests([message]))
+            back = decode_requests(encode_frame([message]))
         elif kind in REPLIES:
-            back = decode_replies(encode_replies([message]))
+            back = decode_replies(encode_frame([message]))
         else:
             back = decode_peer_frame(encode_as_peer([message])).messages
         assert (back, type(back[0])) == ([message], kind)
@@ -123,12 +122,12 @@ def test_the_table_of_messages_between_nodes_has_all_of_them() -> None:
 def test_a_frame_above_the_copying_threshold_decodes_like_a_small_one() -> None:
     for size in (1, 100_000):
         requests = [ClientGet(1, b"k" * size, 2)]
-        assert decode_requests(encode_requests(requests)) == requests
+        assert decode_requests(encode_frame(requests)) == requests
 
 
 def test_the_bytes_of_a_frame_stay_what_they_were() -> None:
     frame = PeerFrame("n1", 1, [ReplicaPutAck(5, [6])])
-    assert encode_peer_frame(frame) == b"\x05\x94\xa2n1\x01\x91\x93\x42\x05\x91\x06\xc4\x00"
+    assert encode_frame(frame) == b"\x05\x94\xa2n1\x01\x91\x93\x42\x05\x91\x06\xc4\x00"
     tags = [kind.__struct_config__.tag for kind in (*REQUESTS, *REPLIES, *PEER_MESSAGES)]
     assert len(set(tags)) == len(tags), "each message has a tag of its own"
 
@@ -141,7 +140,7 @@ def test_each_request_finds_its_own_reply_among_all(replies: list) -> None:
             expected += [msgspec.structs.replace(message.done, id=one) for one in message.ids]
         else:
             expected.append(message)
-    assert decode_each_reply(encode_replies(replies)) == expected
+    assert decode_each_reply(encode_frame(replies)) == expected
 
 
 # ------------------------------------------------------------------ malformed frames
@@ -160,16 +159,16 @@ NESTED = b"\x91" * 1_000_000
         (decode_requests, VERSION + b"\x91\x92\x04\xa1x", "malformed"),
         (
             decode_requests,
-            encode_replies([Description(1, "id", "n1", b"", (3, 2, 2, "strict"), {})]),
+            encode_frame([Description(1, "id", "n1", b"", (3, 2, 2, "strict"), {})]),
             "unknown_message",
         ),
         (decode_peer_frame, encode_as_peer([Ping(1, 1, 2, "uuid")])[:-3], "truncated"),
-        (decode_requests, encode_requests([ClientDescribe(1)]) + b"\x00", "malformed"),
+        (decode_requests, encode_frame([ClientDescribe(1)]) + b"\x00", "malformed"),
         (lambda data: decode_requests(data, 99), b"\xff" * 100, "oversized"),
-        (decode_requests, encode_requests([ClientDescribe(1)] * (MANY + 1)), "oversized"),
+        (decode_requests, encode_frame([ClientDescribe(1)] * (MANY + 1)), "oversized"),
         (decode_peer_frame, encode_as_peer([ReplicaPutAck(1)] * (MANY + 1)), "oversized"),
         (decode_peer_frame, VERSION + b"\x93\xa2\xff\xfe\x00\x90", "malformed"),
-        (decode_replies, encode_replies([AdminDone(1, {"a": None})])[:-1] + NESTED, "malformed"),
+        (decode_replies, encode_frame([AdminDone(1, {"a": None})])[:-1] + NESTED, "malformed"),
         # Also where the decoder only skips: a later version may append fields to a message.
         (decode_peer_frame, VERSION + b"\x94\xa2n1\x00\x90" + NESTED, "malformed"),
     ],
@@ -185,7 +184,7 @@ def test_a_malformed_frame_is_refused_with_its_reason(
 
 
 def test_as_many_messages_as_are_allowed_fit_into_a_frame() -> None:
-    assert len(decode_requests(encode_requests([ClientDescribe(1)] * MANY))) == MANY
+    assert len(decode_requests(encode_frame([ClientDescribe(1)] * MANY))) == MANY
 
 
 @pytest.mark.parametrize("header", [b"\xdd", b"\xdf", b"\xc6", b"\xdb"], ids=lambda one: one.hex())
@@ -219,8 +218,8 @@ def test_announced_lengths_are_not_believed(header: bytes, place: bytes) -> None
     st.one_of(
         st.binary(max_size=200).map(lambda data: VERSION + data),
         lists_of(PEER_MESSAGES).map(encode_as_peer),
-        lists_of(REQUESTS).map(encode_requests),
-        lists_of(REPLIES).map(encode_replies),
+        lists_of(REQUESTS).map(encode_frame),
+        lists_of(REPLIES).map(encode_frame),
     ),
     st.lists(st.tuples(st.integers(0, 10_000), st.integers(0, 255)), max_size=6),
     st.binary(max_size=8),

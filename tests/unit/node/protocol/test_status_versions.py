@@ -12,7 +12,7 @@ from kvctl_node.protocol.codec import (
     PROTOCOL_VERSION,
     MalformedFrameError,
     decode_replies,
-    encode_replies,
+    encode_frame,
 )
 from kvctl_node.protocol.status import NodeSnapshot, TransportSnapshot
 
@@ -30,7 +30,7 @@ def read(snapshot: Any) -> NodeSnapshot:
 def test_fields_may_be_missing_or_new() -> None:
     said = {"keys": 7, "tomorrow": [1, {"a": 2}], "transport": {"delayed_frames": 3, "moons": 2}}
     assert read(said) == NodeSnapshot(keys=7, transport=TransportSnapshot(delayed_frames=3))
-    [[tag, _, sent]] = msgspec.msgpack.decode(encode_replies([StatusDone(1, read(said))])[1:])
+    [[tag, _, sent]] = msgspec.msgpack.decode(encode_frame([StatusDone(1, read(said))])[1:])
     assert (tag, sent["keys"]) == (STATUS_TAG, 7), "it is a map by field name"
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -13,10 +14,10 @@ import zmq
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.cluster_clock import ClusterClock
-from kvctl_node.ports import Instant
+from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.ports.outbox import Event, Outbox
 from kvctl_node.protocol.client_messages import ClientReply, ClientRequest, QuorumSet
-from kvctl_node.protocol.codec import decode_each_reply, encode_requests
+from kvctl_node.protocol.codec import decode_each_reply, encode_frame
 from kvctl_node.protocol.link_fault import LinkFault, decode_faults
 from kvctl_node.protocol.peer_messages import PeerFrame
 from kvctl_node.requests.traces.observer import Observer
@@ -71,7 +72,7 @@ class Client:
         self.socket.connect(endpoint)
 
     def send(self, requests: list[ClientRequest]) -> None:
-        self.socket.send(encode_requests(requests))
+        self.socket.send(encode_frame(requests))
 
     def replies(self) -> list[ClientReply] | None:
         try:
@@ -99,27 +100,13 @@ def client_of(config: ClusterConfig, keys: Path, node: str, key: CurveKey | None
     )
 
 
-class FakeTimers:
-    """They have nothing to do but what a test says."""
-
-    def __init__(self, trace: list[str]) -> None:
-        self.trace = trace
-        self.wanted = False
-        self.look_s = 0.0
-
-    def on_tick(self, now: Instant, *, woken: bool) -> bool:
-        self.trace.append("timers")
-        looked, self.wanted = woken or self.wanted, False
-        return looked
-
-
 class EchoNode:
     """Answers every client request, remembers everything else."""
 
     def __init__(self, trace: list[str]) -> None:
         self.trace = trace
         self.outbox = Outbox()
-        self.timers = FakeTimers(trace)
+        self.timers = SimpleNamespace(wanted=False, has_looked=True, look_s=0.0)
         self.observer = Observer("n1", self.outbox, ClusterClock(skew_ms=1000))
         self.frames: list[PeerFrame] = []
         self.requests: list[ClientRequest] = []
@@ -129,23 +116,16 @@ class EchoNode:
     def start(self, now: Instant) -> None:
         self.outbox.record("started")
 
-    def on_link(self, peer: str, connected: bool, now: Instant) -> None:
-        self.trace.append("link")
-        self.links.append((peer, connected))
-
-    def on_peer_frame(self, frame: PeerFrame, now: Instant) -> None:
-        self.trace.append("peer frame")
-        self.frames.append(frame)
-
-    def on_client_requests(
-        self, client: bytes, requests: list[ClientRequest], now: Instant
-    ) -> None:
-        self.trace.append("requests")
-        self.requests.extend(requests)
-        for request in requests:
-            self.outbox.reply(client, QuorumSet(request.id))
-
-    def begin_turn(self, now: Instant) -> Instant:
+    def turn(self, arrivals: Arrivals, now: Instant) -> Instant:
+        self.trace.append("handle")
+        self.links.extend(arrivals.links)
+        self.frames.extend(arrivals.frames)
+        for client, requests in arrivals.requests:
+            self.requests.extend(requests)
+            for request in requests:
+                self.outbox.reply(client, QuorumSet(request.id))
+        timers = self.timers
+        timers.has_looked, timers.wanted = timers.wanted or not any(arrivals), False
         return now
 
     def next_wakeup_s(self, now: Instant) -> float:

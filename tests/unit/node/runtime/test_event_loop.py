@@ -104,10 +104,8 @@ def test_a_turn_handles_everything_commits_once_tells_and_then_sends(rig: Rig) -
     rig.transport.requests = [(b"c", [ClientDescribe(1), ClientDescribe(2)])]
     rig.node.outbox.record("something")
     assert rig.loop.turn(0)
-    assert rig.trace == [
-        *("receive", "link", "peer frame", "peer frame", "requests", "timers"),
-        *("commit", "events", "send"),
-    ]
+    assert rig.trace == ["receive", "handle", "commit", "events", "send"]
+    assert (rig.node.links, rig.node.frames) == ([("n2", True)], [FRAME, FRAME])
     assert rig.transport.sent == [{b"c": [QuorumSet(1), QuorumSet(2)]}]
     assert rig.journal.kinds == ["something"]
 
@@ -146,11 +144,11 @@ def test_a_failed_commit_sends_and_tells_nothing(rig: Rig) -> None:
 def test_a_storage_error_while_handling_sends_nothing(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def fail(now: Instant, *, woken: bool) -> bool:
+    def fail(arrivals: Arrivals, now: Instant) -> Instant:
+        rig.node.outbox.reply(b"c", QuorumSet(1))
         raise CorruptRecordError("the log is damaged.")
 
-    monkeypatch.setattr(rig.node.timers, "on_tick", fail)
-    rig.transport.requests = [(b"c", [ClientDescribe(1)])]
+    monkeypatch.setattr(rig.node, "turn", fail)
     with pytest.raises(CorruptRecordError):
         rig.loop.turn(0)
     assert rig.transport.sent == []
@@ -219,7 +217,7 @@ def test_a_stopping_node_goes_on_until_its_peers_fall_silent(rig: Rig) -> None:
 
     rig.transport.receive = answer  # type: ignore[method-assign]
     rig.loop.finish()
-    assert rig.trace.count("peer frame") == 3
+    assert len(rig.node.frames) == 3
     assert answers == []
 
 
@@ -229,7 +227,7 @@ def test_a_stopping_node_does_not_wait_for_ever_for_silence(
     rig = Rig(SteppingClock(itertools.count(0.0, event_loop.DRAIN_MAX_S / 10)))
     monkeypatch.setattr(rig.transport, "receive", lambda timeout_ms: Arrivals(frames=[FRAME]))
     rig.loop.finish()
-    assert rig.trace.count("timers") < 10
+    assert rig.trace.count("handle") < 10
     assert rig.storage.meta == {"clean_stop": b"1"}
 
 
@@ -274,7 +272,7 @@ def test_a_running_loop_keeps_the_process_in_order_when_it_looks_at_the_timers(
                 os.kill(os.getpid(), signal.SIGTERM)
             return Arrivals(frames=frames if turn <= 3 else ())
 
-        turns = itertools.count(1)
+        turns = itertools.count(0)  # the start has a turn of its own
         monkeypatch.setattr(rig.transport, "receive", stop_in_the_third)
         rig.loop.run(stop)
     assert trace.count("pages") == trace.count("garbage") == looked_after

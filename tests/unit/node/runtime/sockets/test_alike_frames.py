@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl_node.protocol.peer_messages import PeerMessage, ReplicaPut, ReplicaPutAck
-from kvctl_node.runtime.sockets import zmq_transport
+from kvctl_node.runtime.sockets import traffic
 from tests.unit.node.runtime.runtime_fixtures import wait_until
 from tests.unit.node.runtime.sockets.transport_rig import SMALL, Cluster, Served
 
@@ -18,8 +18,8 @@ PUT = ReplicaPut(1, b"k", b"v", b"", 2)
 @pytest.fixture
 def encode(monkeypatch: pytest.MonkeyPatch) -> Mock:
     """Counts the frames that are encoded."""
-    counting = Mock(wraps=zmq_transport.encode_peer_frame)
-    monkeypatch.setattr(zmq_transport, "encode_peer_frame", counting)
+    counting = Mock(wraps=traffic.encode_frame)
+    monkeypatch.setattr(traffic, "encode_frame", counting)
     return counting
 
 

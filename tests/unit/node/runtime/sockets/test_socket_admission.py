@@ -10,7 +10,7 @@ import zmq
 
 from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.client_messages import ClientDescribe
-from kvctl_node.protocol.peer_frames import encode_peer_frame
+from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
 from kvctl_node.runtime.security import create_keys, key_path, load_key, read_public_keys
 from kvctl_node.runtime.sockets import authenticator
@@ -51,7 +51,7 @@ def test_a_client_without_a_key_gets_nothing(cluster: Cluster) -> None:
 def test_the_clients_key_opens_no_peer_socket(cluster: Cluster) -> None:
     served = cluster.serve("n1")
     posing = cluster.connect(cluster.config.node("n1").peer_endpoint, cluster.key("client"))
-    posing.socket.send(encode_peer_frame(PeerFrame("n2", 1, [])))
+    posing.socket.send(encode_frame(PeerFrame("n2", 1, [])))
     wait_until(lambda: served.transport.snapshot().handshakes_refused == 1, served.turn)
     assert served.node.frames == []
 

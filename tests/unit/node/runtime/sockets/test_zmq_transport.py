@@ -12,8 +12,8 @@ import zmq
 
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientGet, GetDone, QuorumSet
-from kvctl_node.protocol.codec import PROTOCOL_VERSION, encode_requests
-from kvctl_node.protocol.peer_frames import decode_peer_frame, encode_peer_frame
+from kvctl_node.protocol.codec import PROTOCOL_VERSION, encode_frame
+from kvctl_node.protocol.peer_frames import decode_peer_frame
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaGetReply, ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.repair_messages import HandoffAck
 from kvctl_node.protocol.status import LinkSnapshot
@@ -25,7 +25,7 @@ from tests.unit.node.runtime.sockets.transport_rig import SMALL, Cluster, ask, l
 # ------------------------------------------------------------------ rubbish
 
 VERSION = bytes([PROTOCOL_VERSION])
-GOOD = encode_peer_frame(PeerFrame("n2", 1, [ReplicaPutAck(1)]))
+GOOD = encode_frame(PeerFrame("n2", 1, [ReplicaPutAck(1)]))
 RUBBISH = {
     "empty": b"",
     "version": b"\x09\x90",
@@ -43,7 +43,7 @@ def test_rubbish_on_the_peer_socket_is_counted_by_reason_and_the_rest_is_served(
     for data in RUBBISH.values():
         peer.socket.send(data)
     peer.socket.send_multipart([b"a", b"b", b"c"])
-    peer.socket.send(encode_peer_frame(PeerFrame("n1", 0, [])))
+    peer.socket.send(encode_frame(PeerFrame("n1", 0, [])))
     peer.socket.send(GOOD)
     assert served.receive(1) == [decode_peer_frame(GOOD)]
     reasons = [*RUBBISH, "multipart", "impostor"]
@@ -63,7 +63,7 @@ def test_rubbish_on_the_client_socket_is_counted_by_reason_and_the_rest_is_serve
     }
     for data in rubbish.values():
         client.socket.send(data)
-    client.socket.send_multipart([b"", encode_requests([ClientDescribe(1)])])
+    client.socket.send_multipart([b"", encode_frame([ClientDescribe(1)])])
     ask(client, served, 7)
     ask(cluster.client(), served, 8)
     assert served.transport.client_traffic.malformed == dict.fromkeys([*rubbish, "multipart"], 1)
@@ -186,7 +186,7 @@ def test_a_frame_that_would_get_too_large_is_split_in_order(small_cluster: Clust
     n1.send(n2=messages)
     frames = n2.receive(18)
     assert [message for frame in frames for message in frame.messages] == messages
-    large = [one for one in frames if len(encode_peer_frame(one)) > SMALL.frame_bytes_max // 2]
+    large = [one for one in frames if len(encode_frame(one)) > SMALL.frame_bytes_max // 2]
     assert [one.messages for one in large] == [[messages[5]]]
 
 

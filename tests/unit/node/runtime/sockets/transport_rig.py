@@ -35,11 +35,7 @@ class Served:
     def turn(self) -> None:
         transport, node, now = self.transport, self.node, SystemClock().now()
         transport.links.on_tick(now)
-        arrivals = transport.receive(5)
-        node.links.extend(arrivals.links)
-        node.frames.extend(arrivals.frames)
-        for client, requests in arrivals.requests:
-            node.on_client_requests(client, requests, now)
+        node.turn(transport.receive(5), now)
         transport.send(node.outbox)
         node.outbox.clear()
 

@@ -1,12 +1,15 @@
-"""When a node looks at its timers: now and then for puts and gets, at once for all else."""
+"""The order of a turn, and when it looks at the timers: now and then for puts and gets."""
 
 from __future__ import annotations
+
+from unittest.mock import Mock
 
 import pytest
 
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.core.timers import INTERVAL_S, Timers
-from kvctl_node.ports import Instant
+from kvctl_node.ports import Arrivals, Instant
+from kvctl_node.protocol.peer_messages import PeerFrame
 
 
 class TimedPart:
@@ -23,6 +26,11 @@ class TimedPart:
         return None if self.due_s is None else self.due_s - now.monotonic_s
 
 
+def looks(timers: Timers, at_s: float) -> bool:
+    timers.on_tick(Instant(at_s, 0))
+    return timers.has_looked
+
+
 @pytest.fixture
 def part() -> TimedPart:
     return TimedPart()
@@ -34,32 +42,41 @@ def timers(part: TimedPart) -> Timers:
     cluster = VirtualCluster(1)
     timers = cluster.node("n1").timers
     timers.of_process = (part,)
-    assert timers.on_tick(Instant(100.0, 0), woken=True)
+    timers.on_tick(Instant(100.0, 0), woken=True)
     timers.on_tick(Instant(100.0, 0), woken=True)
     part.ticks = 0
     return timers
 
 
+def test_a_turn_takes_links_then_frames_then_requests_then_timers() -> None:
+    cluster, steps = VirtualCluster(1), Mock()
+    node = cluster.node("n1")
+    node.on_link, node.on_peer_frame = steps.link, steps.frame
+    node.on_client_requests, node.timers.on_tick = steps.requests, steps.timers
+    node.turn(Arrivals([("n2", True)], [PeerFrame("n2", 1, [])], [(b"c", [])]), cluster.now)
+    assert [name for name, _, _ in steps.mock_calls] == ["link", "frame", "requests", "timers"]
+
+
 def test_while_only_puts_and_gets_come_in_timers_are_looked_at_now_and_then(
     timers: Timers, part: TimedPart
 ) -> None:
-    assert not timers.on_tick(Instant(100.0 + INTERVAL_S / 2, 0))
+    assert not looks(timers, 100.0 + INTERVAL_S / 2)
     assert part.ticks == 0
-    assert timers.on_tick(Instant(100.0 + INTERVAL_S, 0))
+    assert looks(timers, 100.0 + INTERVAL_S)
     assert part.ticks == 1
 
 
 def test_what_is_due_before_that_is_looked_at_in_time(timers: Timers, part: TimedPart) -> None:
     part.due_s = 100.0 + INTERVAL_S / 4
     assert timers.next_s(Instant(100.0, 0)) == part.due_s
-    assert not timers.on_tick(Instant(100.0 + INTERVAL_S / 5, 0))
-    assert timers.on_tick(Instant(100.0 + INTERVAL_S / 4, 0))
+    assert not looks(timers, 100.0 + INTERVAL_S / 5)
+    assert looks(timers, 100.0 + INTERVAL_S / 4)
 
 
 def test_a_message_that_may_have_left_something_to_do_has_them_looked_at(
     timers: Timers, part: TimedPart
 ) -> None:
     timers.wanted = True
-    assert timers.on_tick(Instant(100.0, 0))
-    assert not timers.on_tick(Instant(100.0, 0)), "once"
+    assert looks(timers, 100.0)
+    assert not looks(timers, 100.0), "once"
     assert part.ticks == 1
