@@ -30,7 +30,7 @@ from kvctl_node.core.node import Node
 from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.ownership.ring.preference_list import walk
 from kvctl_node.ports import Record, StorageEngine
-from kvctl_node.protocol.client_messages import PutKind
+from kvctl_node.protocol.client_messages import ClientPut, PutKind
 from kvctl_node.protocol.peer_messages import RelayedPut, ReplicaPut, ReplicaPutAck, ReplicaState
 from kvctl_node.replication.anti_entropy import comparison
 from kvctl_node.replication.filling.disk_screening import DiskScreening
@@ -196,12 +196,14 @@ def late_requests_are_served(patch: pytest.MonkeyPatch) -> None:
         deadline_ms = rest[-1].wall_ms + here.timing.replica_timeout_ms
         begin(self, here, msgspec.structs.replace(request, deadline_ms=deadline_ms), *rest)
 
-    check = RequestChecks.of_put
+    check = RequestChecks.refusal
 
     def check_anew(self: RequestChecks, request: Any, now: Any) -> Any:
-        return check(self, msgspec.structs.replace(request, deadline_ms=now.wall_ms), now)
+        if isinstance(request, ClientPut):
+            request = msgspec.structs.replace(request, deadline_ms=now.wall_ms)
+        return check(self, request, now)
 
-    patch.setattr(RequestChecks, "of_put", check_anew)
+    patch.setattr(RequestChecks, "refusal", check_anew)
     patch.setattr(PutCoordinator, "__init__", begin_anew)
 
 

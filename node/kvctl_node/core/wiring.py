@@ -55,12 +55,11 @@ class RequestParts:
         identity: NodeIdentity,
         rng: random.Random,
     ) -> None:
-        has_centers = bool(here.ring.centers)
-        chooser = CenterSlotChooser if has_centers else SlotChooser
+        chooser = CenterSlotChooser if here.ring.centers else SlotChooser
         slots = chooser(here.ring, here.liveness, here.quorum)
-        checks = RequestChecks(here.limits, here.timing, here.quorum, has_centers=has_centers)
         self.observer = here.observer
         self.in_flight = RequestsInFlight(unanswered_max=here.limits.requests_in_flight_max)
+        checks = RequestChecks(here, self.in_flight)
         self.routing = Routing(
             here, identity, slots, checks, self.in_flight, membership.detector, rng
         )

@@ -5,10 +5,9 @@ A failure from here is definite: nothing was stored.
 
 from __future__ import annotations
 
-from kvctl_node.config import LimitsConfig, QuorumMode, TimingConfig
+from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import Level
 from kvctl_node.errors import FailureKind
-from kvctl_node.ownership.topology.in_force import QuorumDefaults
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import (
     ClientGet,
@@ -18,75 +17,61 @@ from kvctl_node.protocol.client_messages import (
     PutKind,
     RepairMode,
 )
+from kvctl_node.requests.in_flight import RequestsInFlight
+from kvctl_node.requests.request import CoordinatingNode
 
 AnyRequest = ClientPut | ClientGet | ClientScan
 
 
 class RequestChecks:
-    """The reason to refuse a request, or None: by the limits, the clock and the quorum."""
+    """The reason to refuse a request, or None: by load, limits, clock and quorum."""
 
-    def __init__(
-        self,
-        limits: LimitsConfig,
-        timing: TimingConfig,
-        quorum: QuorumDefaults,
-        *,
-        has_centers: bool,
-    ) -> None:
-        """`has_centers`: whether there are several data centers, so that levels make sense."""
-        self._least = int(min(Level)) if has_centers else 0
-        self._limits = limits
-        self._clock_skew_ms = timing.clock_skew_ms
-        self._quorum = quorum
+    def __init__(self, here: CoordinatingNode, in_flight: RequestsInFlight) -> None:
+        self._here = here
+        self._in_flight = in_flight
+        self._least = int(min(Level)) if here.ring.centers else 0
+        """Of R and W: levels make sense only with several data centers."""
 
-    def of_put(self, request: ClientPut, now: Instant) -> Failed | None:
-        """Check a put. HOT PATH."""
-        limits, key, value = self._limits, request.key, request.value
-        if request.kind not in _PUT_KINDS:
-            return _invalid(request, f"{request.kind} is no kind of put.")
-        if value is not None and len(value) > limits.value_bytes_max:
-            bytes_max = limits.value_bytes_max
-            if request.kind == PutKind.RESTORE:  # all versions of a key together
-                bytes_max = limits.record_bytes_max
-            if len(value) > bytes_max:
-                return _too_large(request, "value", len(value), bytes_max)
+    def refusal(self, request: AnyRequest, now: Instant) -> Failed | None:
+        """Check a put, a get, or one page of a scan. HOT PATH."""
+        here, limits = self._here, self._here.limits
+        if self._in_flight.unanswered >= self._in_flight.unanswered_max:
+            return _overloaded(request, here.name, self._in_flight.unanswered)
+        if isinstance(request, ClientPut):
+            letter, wanted = "W", request.w
+            if request.kind not in _PUT_KINDS:
+                return _invalid(request, f"{request.kind} is no kind of put.")
+            # What is restored is all versions of a key together.
+            is_record = request.kind == _RESTORE
+            bytes_max = limits.record_bytes_max if is_record else limits.value_bytes_max
+            if request.value is not None and len(request.value) > bytes_max:
+                return _too_large(request, "value", len(request.value), bytes_max)
+            if request.started_ms - now.wall_ms > here.timing.clock_skew_ms:
+                return _too_early(request, now)
+        else:
+            letter, wanted = "R", request.r
+            if isinstance(request, ClientGet) and request.repair not in _REPAIR_MODES:
+                return _invalid(request, f"{request.repair} is no repair mode.")
         if now.wall_ms > request.deadline_ms:
             return too_late(request, now)
-        if request.started_ms - now.wall_ms > self._clock_skew_ms:
-            return _too_early(request, now)
-        if not 0 < len(key) <= limits.key_bytes_max:
-            return _wrong_key(request, limits.key_bytes_max)
-        if request.mode not in _MODES:
-            return _invalid(request, f"{request.mode} is no quorum mode.")
-        if not self._least <= request.w <= self._quorum.n:
-            return self._out_of_range(request, "W", request.w)
+        if not isinstance(request, ClientScan):
+            if not 0 < len(request.key) <= limits.key_bytes_max:
+                return _wrong_key(request, limits.key_bytes_max)
+            if request.mode not in _MODES:
+                return _invalid(request, f"{request.mode} is no quorum mode.")
+        n = here.quorum.n
+        if not self._least <= wanted <= n:
+            return _invalid(request, f"{letter} must be between 1 and N={n}, not {wanted}.")
         return None
 
-    def of_get(self, request: ClientGet, now: Instant) -> Failed | None:
-        """Check a get. HOT PATH."""
-        if request.repair not in _REPAIR_MODES:
-            return _invalid(request, f"{request.repair} is no repair mode.")
-        if now.wall_ms > request.deadline_ms:
-            return too_late(request, now)
-        if not 0 < len(request.key) <= self._limits.key_bytes_max:
-            return _wrong_key(request, self._limits.key_bytes_max)
-        if request.mode not in _MODES:
-            return _invalid(request, f"{request.mode} is no quorum mode.")
-        if not self._least <= request.r <= self._quorum.n:
-            return self._out_of_range(request, "R", request.r)
-        return None
 
-    def of_scan(self, request: ClientScan, now: Instant) -> Failed | None:
-        """Check one page of a scan."""
-        if now.wall_ms > request.deadline_ms:
-            return too_late(request, now)
-        if not self._least <= request.r <= self._quorum.n:
-            return self._out_of_range(request, "R", request.r)
-        return None
-
-    def _out_of_range(self, request: AnyRequest, letter: str, count: int) -> Failed:
-        n = self._quorum.n
-        return _invalid(request, f"{letter} must be between 1 and N={n}, not {count}.")
+def _overloaded(request: AnyRequest, name: str, in_flight: int) -> Failed:
+    return Failed(
+        request.id,
+        FailureKind.OVERLOADED,
+        f"{name} already has {in_flight} requests in flight.",
+        "slow down, or try another node.",
+    )
 
 
 def _invalid(request: AnyRequest, message: str) -> Failed:
@@ -140,6 +125,7 @@ def _too_large(
     )
 
 
+_RESTORE = int(PutKind.RESTORE)
 _PUT_KINDS = frozenset(int(kind) for kind in PutKind)
 _REPAIR_MODES = frozenset(int(mode) for mode in RepairMode)
 _MODES = frozenset(int(mode) for mode in QuorumMode)

@@ -78,7 +78,7 @@ class Routing:
             for batch in batches:
                 self._in_flight.begin(batch, now)
         for request in alone:
-            refusal = self._why_not(request, now)
+            refusal = self._checks.refusal(request, now)
             if refusal is None:
                 self._route(request, Origin(client, request.id), now)
             else:
@@ -86,22 +86,12 @@ class Routing:
 
     def on_client_scan(self, client: bytes, request: ClientScan, now: Instant) -> None:
         """Coordinate one page of a scan."""
-        refusal = self._checks.of_scan(request, now)
-        if self._in_flight.unanswered >= self._in_flight.unanswered_max:
-            refusal = refusal or self._overloaded(request.id)
+        refusal = self._checks.refusal(request, now)
         if refusal is not None:
             self._here.outbox.reply(client, refusal)
             return
         scan = ScanCoordinator(self._here, request, Origin(client, request.id), now)
         self._in_flight.begin(scan, now)
-
-    def _why_not(self, request: ClientPut | ClientGet, now: Instant) -> Failed | None:
-        """The reason to refuse a request, None if there is none."""
-        if self._in_flight.unanswered >= self._in_flight.unanswered_max:
-            return self._overloaded(request.id)
-        if isinstance(request, ClientPut):
-            return self._checks.of_put(request, now)
-        return self._checks.of_get(request, now)
 
     def _may_share(self, requests: Sequence[ClientPut | ClientGet]) -> bool:
         """Not if each has to be traced, or to be refused, or to be weighed for what it proves."""
@@ -110,14 +100,6 @@ class Routing:
             not here.observer.watched
             and in_flight.unanswered + len(requests) <= in_flight.unanswered_max
             and here.replica.all_authoritative
-        )
-
-    def _overloaded(self, request_id: int) -> Failed:
-        return Failed(
-            request_id,
-            FailureKind.OVERLOADED,
-            f"{self._here.name} already has {self._in_flight.unanswered} requests in flight.",
-            "slow down, or try another node.",
         )
 
     # ------------------------------------------------------------ here, or elsewhere
@@ -196,7 +178,7 @@ class Routing:
             refused = ReplicaRefused(message.id, FailureKind.UNAVAILABLE, "restarted since")
             outbox.send(sender, refused)
             return
-        refusal = self._why_not(request, now)
+        refusal = self._checks.refusal(request, now)
         if refusal is not None:
             outbox.send(sender, ForwardReply(message.id, refusal))
         else:

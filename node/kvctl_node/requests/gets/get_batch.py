@@ -87,7 +87,7 @@ class GetBatching(NamedTuple):
         owner that is away, or a copy here that is missing or damaged. The caller has made sure that
         copies are authoritative (`Replica.all_authoritative`).
         """
-        here, table, reason_against = self.here, self.table, self.checks.of_get
+        here, table, reason_against = self.here, self.table, self.checks.refusal
         read, partition_of = here.storage.get, here.ring.map.partition_of
         level = level_of(requests[0].r)
         usual_r = (level,) if level else here.quorum.usual_r

@@ -90,7 +90,7 @@ class GetCoordinator(RequestCoordinator):
             self.fail(FailureKind.UNAVAILABLE, why, WHO_IS_AWAY)
             return
         needed = self._r if request.repair != _BLOCKING else self._answers_to_vouch()
-        quorum = self._quorum = self._any(needed)
+        quorum = self._quorum = slots.quorum(needed)
         own = here.name
         local, counts = here.replica.witness(self._partition, request.key)
         self._local = local
@@ -106,13 +106,8 @@ class GetCoordinator(RequestCoordinator):
     def go_on(self, local: Record, quorum: Quorum, *, answered: bool) -> None:
         """Instead of `start`: copies were asked for already, and those in `quorum` are as the one
         here."""
-        self._quorum = self._any(self._r).add_all(quorum)
+        self._quorum = self._slots.quorum(self._r).add_all(quorum)
         self._local, self.answered = local, answered
-
-    def _any(self, needed: int) -> Quorum:
-        """So many of those who are asked."""
-        by_node = self._slots.by_node
-        return Quorum((Group(needed, by_node, self._slots.size),), by_node)
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
         if isinstance(message, ReplicaRefused):

@@ -164,7 +164,7 @@ class PutBatching(NamedTuple):
         A put goes alone if anything about it is special: what it asks for, how long it may take, an
         owner that is away, a retry, a context, or a copy here on which it cannot build.
         """
-        here, reason_against = self.here, self.checks.of_put
+        here, reason_against = self.here, self.checks.refusal
         level = level_of(requests[0].w)
         usual_w = (level,) if level else here.quorum.usual_w
         least_ms = least_deadline_ms(here, now)
