@@ -20,7 +20,7 @@ from kvctl.cluster.members.beginning import (
     plan_change,
 )
 from kvctl.cluster.members.giving_up import Cost, cost_of
-from kvctl.cluster.members.new_disks import admit_new_disks
+from kvctl.cluster.members.new_disks import admit_new_disks, await_new_disks
 from kvctl.cluster.members.settling import resume_change, settle
 from kvctl.cluster.members.wanted import WantedChange
 from kvctl.cluster.observe.ask_nodes import looks
@@ -76,9 +76,9 @@ class Members:
             return changes_document(nodes.ask_all(CHANGES, NoArguments()), nodes.names)
 
     def plan(self, wanted: WantedChange) -> PlanAnswer:
-        """What a change would move. Raises what the nodes refuse with."""
-        admit_new_disks(self._directory, self._caller)
+        """What a change would move. Changes nothing. Raises what the nodes refuse with."""
         with self._nodes() as nodes:
+            await_new_disks(nodes)
             plan = plan_change(nodes, wanted.request())
         return msgspec.structs.replace(plan, version=wanted.plan_version(plan.version))
 

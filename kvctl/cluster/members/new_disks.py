@@ -11,13 +11,14 @@ admitted to that one without a vote.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from kvctl.cluster.disk.held_state import hold
 from kvctl.cluster.disk.locking import Caller
 from kvctl.cluster.observe.ask_nodes import looks
 from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster_directory import ClusterDirectory
+from kvctl_node.errors import UnavailableError
 from kvctl_node.ownership.topology.cluster_map import can_decide
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
 
@@ -28,20 +29,36 @@ Answers = Mapping[str, ChangesAnswer]
 
 
 def admit_new_disks(directory: ClusterDirectory, caller: Caller) -> None:
-    """Wait until every node knows of every new disk; have them admitted if no vote can.
-
-    Does nothing while a node is silent. What is still amiss in the end, the nodes refuse.
-    """
+    """Wait until every node knows of every new disk; have them admitted if no vote can."""
     with NodeCommands(directory, directory.load()) as nodes:
-        for _ in looks(_ADMISSION_S, every_s=_ASK_PAUSE_S):
-            answers = nodes.told(CHANGES)
-            if len(answers) < len(nodes.names):
-                return
-            if not any(new_disks(answers, one) for one in answers.values()):
-                return
-            if who_can_force(answers):
-                with hold(directory, caller):
-                    _force(nodes, caller)
+        for _ in _while_no_vote_can(nodes):
+            with hold(directory, caller):
+                _force(nodes, caller)
+
+
+def await_new_disks(nodes: NodeCommands) -> None:
+    """The same for a plan, which changes nothing. Raises `UnavailableError` if no vote can."""
+    for _ in _while_no_vote_can(nodes):
+        raise UnavailableError(
+            "too many disks are new for a vote, and there is no plan before they are admitted.",
+            hint="any change admits them; kvctl node set NODE --capacity C moves nothing if the "
+            "node has that capacity.",
+        )
+
+
+def _while_no_vote_can(nodes: NodeCommands) -> Iterator[None]:
+    """Wait until every node knows of every new disk; yields whenever no vote can admit them.
+
+    Ends at once if a node is silent. What is still amiss in the end, the nodes refuse.
+    """
+    for _ in looks(_ADMISSION_S, every_s=_ASK_PAUSE_S):
+        answers = nodes.told(CHANGES)
+        if len(answers) < len(nodes.names):
+            return
+        if not any(new_disks(answers, one) for one in answers.values()):
+            return
+        if who_can_force(answers):
+            yield
 
 
 def _force(nodes: NodeCommands, caller: Caller) -> None:

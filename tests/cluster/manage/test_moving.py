@@ -5,12 +5,15 @@ from __future__ import annotations
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 import kvctl
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.disk.locking import hold_lock
 from kvctl.cluster.members.beginning import start_new_servers
 from kvctl.cluster.members.wanted import joining, leaving
 from kvctl.cluster.settings.up_options import UpOptions
+from kvctl_node.errors import UnavailableError
 from tests.cluster.quick_timing import quick
 
 
@@ -54,11 +57,14 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
         assert cluster.client().get("0-0").found
 
 
-def test_members_can_change_after_most_disks_were_wiped() -> None:
+def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() -> None:
     with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
         cluster.client().put("k", "v", w=3)
         cluster.wipe("n1", "n2")
         cluster.wait("converged")
+        with pytest.raises(UnavailableError, match="too many disks are new"):
+            cluster.members.plan(leaving(cluster.config, ["n3"]))
+        assert cluster.members.changes().epoch == 1
         cluster.remove_node("n3")
         assert cluster.client().get("k").value == b"v"
 
