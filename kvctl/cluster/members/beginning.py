@@ -116,10 +116,10 @@ def begin_change(
             raise ContradictionError(
                 f"the plan {version} {what}.", hint="--plan shows the present one, and its version."
             )
-        if wanted.gives_up:
+        if wanted.lost:
             if wanted.by_force:
-                force_lost(held, nodes, wanted.leaving)
-            declare_lost(held, nodes, wanted.leaving, timeout_s=timeout_s)
+                force_lost(held, nodes, wanted.lost)
+            declare_lost(held, nodes, wanted.lost, timeout_s=timeout_s)
             plan = plan_change(nodes, wanted.request())
         before = held.config
         names = [one.name for one in wanted.joining]

@@ -6,6 +6,7 @@ import time
 import warnings
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
+from dataclasses import replace
 
 import msgspec
 
@@ -96,7 +97,7 @@ class Members:
         `NameTakenError` if another change took the name of a server that is to join.
         """
         admit_new_disks(self._directory, self._caller)
-        if wanted.gives_up:
+        if wanted.lost and version is None:  # amid another change, every plan is outdated
             self._give_up_blockers(wanted, timeout_s)
         is_told = False
         for _ in looks(timeout_s, every_s=LOOK_INTERVAL_S):
@@ -119,8 +120,10 @@ class Members:
         names = {one.name for one in wanted.joining}
         if taken := sorted(names.intersection(held.config.names)):
             raise NameTakenError(f"there is a node {', '.join(taken)} already.")
-        if wanted.leaving and not names and not set(wanted.leaving) & set(held.config.names):
+        still_there = tuple(name for name in wanted.leaving if name in held.config.names)
+        if wanted.leaving and not names and not still_there:
             return NOTHING_LEFT
+        wanted = replace(wanted, leaving=still_there)
         try:
             return begin_change(held, wanted, version, timeout_s=timeout_s)
         except IN_DOUBT:
@@ -224,16 +227,18 @@ class Members:
         return NodeCommands(self._directory, self._directory.load())
 
     def _give_up_blockers(self, wanted: WantedChange, timeout_s: float) -> None:
-        """Give up dead members that the change under way waits for: it would wait for ever."""
-        names = wanted.leaving
+        """Give up dead members at once if a change is under way: it may wait for them for ever."""
+        names = wanted.lost
         with self._held() as held, self._nodes() as nodes:
             answers = nodes.told(CHANGES)
-            if not answers.keys().isdisjoint(names):
+            newest = newest_of(answers)
+            if newest is None or not newest.pending:
                 return
-            waits = " ".join(why for answer in answers.values() for why in answer.waits)
-            if wanted.by_force and any(answer.pending for answer in answers.values()):
+            if not set(names) <= newest.members.keys() - answers.keys():
+                return
+            if wanted.by_force:
                 force_lost(held, nodes, names)
-            elif set(names) <= set(waits.split()):
+            else:
                 declare_lost(held, nodes, names, timeout_s=timeout_s)
 
 

@@ -29,6 +29,11 @@ class WantedChange:
     """Too few members are left to decide that; a person does."""
     capacities: Mapping[str, float] = field(default_factory=dict)
 
+    @property
+    def lost(self) -> tuple[str, ...]:
+        """Those who are given up."""
+        return self.leaving if self.gives_up else ()
+
     def request(
         self,
         joining: Iterable[NodeSpec] | None = None,

@@ -45,6 +45,9 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
         assert cluster.nodes == ("n2", "n3", "n4")
         assert not cluster.directory.node("n1").exists()
 
+        cluster.remove_node(lost=True)
+        assert len(cluster.running_pids()) == 3, "no name is nobody, not all"
+
         cluster.kill("n3")
         waiting = workers.submit(cluster.wait, "ready", timeout_s=60)
         cluster.remove_node("n3", lost=True)

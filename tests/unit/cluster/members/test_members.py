@@ -231,22 +231,39 @@ def test_a_name_that_another_change_took_is_refused(monkeypatch: pytest.MonkeyPa
         nodes.members.begin(wanted)
 
 
+def stuck(*answering: str) -> Iterator[dict[str, Any]]:
+    """These answer amid a change, and none of them knows whom it waits for. Then it is over."""
+    members = {name: f"disk-of-{name}" for name in CONFIG.names}
+    yield dict.fromkeys(answering, answer("n1", phase="switched", pending=True, members=members))
+    yield {"n1": answer("n1")}
+
+
 @pytest.mark.parametrize(
-    ("told", "by_force", "is_given_up"),
-    [
-        ({"n1": "n4 still answers reads as before"}, False, True),
-        ({"n1": ""}, True, True),  # without a majority nobody knows of whom it waits
-        ({"n4": "n4 is not clean"}, False, False),  # it answers, and waits for its turn
-    ],
+    ("answering", "by_force", "is_given_up"),
+    [("n1", False, True), ("n1", True, True), ("n4", False, False)],
 )
-def test_who_is_dead_and_holds_up_a_change_is_given_up_before_the_next(
-    monkeypatch: pytest.MonkeyPatch, told: dict[str, str], by_force: bool, is_given_up: bool
+def test_who_is_dead_amid_a_change_is_given_up_before_the_next(
+    monkeypatch: pytest.MonkeyPatch, answering: str, by_force: bool, is_given_up: bool
 ) -> None:
-    stuck = {
-        name: answer("n1", phase="switched", pending=True, waits=(why,))
-        for name, why in told.items()
-    }
-    nodes = BusyNodes(monkeypatch, iter([stuck, *[{"n1": answer("n1")}] * 2]))
+    nodes = BusyNodes(monkeypatch, stuck(answering))
     begun = nodes.members.begin(leaving(CONFIG, ["n4"], gives_up=True, by_force=by_force))
     assert nodes.given_up == ["n4"] * is_given_up
     assert begun is (NOTHING_LEFT if is_given_up else BEGUN)
+
+
+def test_nobody_is_given_up_for_a_plan_from_before_another_change(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    nodes = BusyNodes(monkeypatch, stuck("n1"))
+    nodes.members.begin(leaving(CONFIG, ["n4"], gives_up=True, by_force=True), version="2-b")
+    assert not nodes.given_up
+
+
+def test_who_went_with_the_change_before_is_not_asked_to_leave_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    nodes = BusyNodes(monkeypatch, stuck("n1"))
+    monkeypatch.setattr(members_module, "begin_change", begin := Mock())
+    nodes.members.begin(leaving(CONFIG, ["n2", "n4"], gives_up=True))
+    assert nodes.given_up == ["n2", "n4"]
+    assert begin.call_args.args[1].leaving == ("n2",)
