@@ -66,10 +66,9 @@ def dispensable(names: tuple[str, ...], answers: Mapping[str, ChangesAnswer]) ->
     newest = newest_of(answers)
     if newest is None or not newest.epoch:
         return
-    know = [
-        name for name in newest.members if name in answers and answers[name].epoch == newest.epoch
-    ]
-    is_known = 2 * len(know) > len(newest.members)
+    left = newest.members.keys() - newest.lost
+    know = [name for name in left if name in answers and answers[name].epoch == newest.epoch]
+    is_known = 2 * len(know) > len(left)
     for name in names:
         may_stop = name in answers and answers[name].may_stop
         if name not in newest.members and (is_known or may_stop):

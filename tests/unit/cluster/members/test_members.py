@@ -118,6 +118,10 @@ def test_who_left_is_kept_until_most_members_know() -> None:
     assert list(dispensable(NAMES, it_may)) == ["n4"]
 
 
+def test_members_that_were_given_up_need_not_know_who_left() -> None:
+    assert list(dispensable(NAMES, {"n1": answer("n1", lost=("n2", "n3"))})) == ["n4"]
+
+
 class BusyNodes:
     """Nodes that answer only now and then, and who was left behind to see the change through."""
 
