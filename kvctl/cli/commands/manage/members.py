@@ -142,6 +142,7 @@ def rm(
 
     Clients go on meanwhile. Ctrl-C leaves the change going. If --lost gives up the last copies of
     something, a person at a terminal is asked first, unless --commit names a plan that was shown.
+    Warnings go by the cluster's W: a write with a smaller -w can be lost without one.
 
     Examples:
       kvctl node rm n4              hand over what it has, then end it
