@@ -14,7 +14,6 @@ The keys that a run wrote are removed after it; `remove_keys` also finds those o
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import partial
 from random import SystemRandom
 from typing import Any
 
@@ -53,6 +52,9 @@ _FILES_PER_CLIENT = 6
 _FILES = 64
 WARM_UP_S_MAX = 1.0
 WARM_UP_SHARE = 0.1
+ECHO_S_MAX = 1.0
+ECHO_SHARE = 0.25
+"""The echo is measured four times, which together take no longer than the run."""
 
 
 class BenchReport(BenchDocument, kw_only=True):
@@ -110,14 +112,13 @@ def run_bench(
             order = msgspec.structs.replace(order, options=options)
         options.validate()
         client.describe()  # fails here if the cluster cannot be reached
-        measure = measure_echo if target else partial(_echo_in_quiet, client)
-        echo = measure() if yardstick else None
+        echo = _echo(client, order) if yardstick else None
         measurements = _measure(client, order, clients)
         report = sum_up(options, measurements)
         if report.interrupted:
             return report
         if echo is not None:
-            echo = echo.mean_with(measure())
+            echo = echo.mean_with(_echo(client, order))
             report.echo_per_s = round(echo.echo_per_s, 1)
             report.echo_ms = round(echo.echo_ms, 4)
         if not keep:
@@ -125,9 +126,10 @@ def run_bench(
         return report
 
 
-def _echo_in_quiet(client: Client) -> Yardstick:
-    await_quiet(client)
-    return measure_echo()
+def _echo(client: Client, order: WorkerOrder) -> Yardstick:
+    if not order.target:
+        await_quiet(client)
+    return measure_echo(min(ECHO_S_MAX, order.options.seconds * ECHO_SHARE))
 
 
 def _measure(client: Client, order: WorkerOrder, clients: int) -> list[Measurement]:

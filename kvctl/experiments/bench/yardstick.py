@@ -65,7 +65,7 @@ class Yardstick(NamedTuple):
         )
 
 
-def measure_echo(seconds: float = 1.0) -> Yardstick:
+def measure_echo(seconds: float) -> Yardstick:
     """Start an echo process and measure it for `seconds` at each depth. Raises `KvctlError`."""
     server = subprocess.Popen(
         [sys.executable, "-P", "-m", "kvctl.experiments.bench.yardstick"],

@@ -10,10 +10,12 @@ import sys
 import time
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, call
 
 import pytest
 
 from kvctl.cluster.cluster import Cluster
+from kvctl.experiments.bench import bench
 from tests.cli.cli_run import Command
 
 DEADLINE_S = 30.0
@@ -119,6 +121,15 @@ def test_whoever_asks_while_a_node_is_dead_is_told_of_it(kvctl: Command) -> None
         assert "hint: kvctl gossip --explain" in kvctl("gossip", "-o", "table").stderr
     finally:
         kvctl("start", "n2")
+
+
+def test_the_echoes_of_a_short_benchmark_take_no_longer_than_it(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bench, "measure_echo", echo := Mock(wraps=bench.measure_echo))
+    measured = kvctl("bench", "--keys", "200", "--time", "200ms", "--yardstick", "-o", "json")
+    assert measured.document["echo_per_s"] > 0
+    assert echo.call_args_list == [call(0.05)] * 2  # before and after, each at two depths
 
 
 def test_a_benchmark_removes_its_keys_and_an_interrupted_one_says_what_it_measured(
