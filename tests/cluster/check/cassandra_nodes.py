@@ -112,8 +112,14 @@ def cassandra_cluster(
         config.write_text("".join(f"{name}: {value}\n" for name, value in lines.items()))
         commands.append([*_java(heap_mb, quick=quick), *_where(config, log), DAEMON])
 
-    with servers_in(directory, commands):
-        wait_until(lambda: all(listens(host, port) for host in hosts), START_TIMEOUT_S)
+    def are_up() -> bool:
+        for said, java in servers.items():
+            code = java.poll()
+            assert code is None, f"Java has ended with {code}:\n{said.read_text()[-2000:]}"
+        return all(listens(host, port) for host in hosts)
+
+    with servers_in(directory, commands) as servers:
+        wait_until(are_up, START_TIMEOUT_S)
         yield f"cassandra://{','.join(hosts)}:{port}"
 
 

@@ -18,15 +18,20 @@ START_TIMEOUT_S = 30.0
 
 
 @contextmanager
-def servers_in(directory: Path, commands: Sequence[Sequence[str]]) -> Iterator[None]:
-    """Processes that work in a directory; whoever works there at the end is ended."""
+def servers_in(
+    directory: Path, commands: Sequence[Sequence[str]]
+) -> Iterator[dict[Path, subprocess.Popen[bytes]]]:
+    """Processes that work in a directory, by their log; whoever works there at the end is ended."""
+    servers = {}
     for number, command in enumerate(commands):
         place = directory / f"server{number}"
         place.mkdir(parents=True)
         with (place / "log").open("wb") as log:
-            subprocess.Popen(command, cwd=place, stdout=log, stderr=log, start_new_session=True)
+            servers[place / "log"] = subprocess.Popen(
+                command, cwd=place, stdout=log, stderr=log, start_new_session=True
+            )
     try:
-        yield
+        yield servers
     finally:
         for process in working_in(directory):
             process.kill()

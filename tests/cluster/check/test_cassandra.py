@@ -57,6 +57,13 @@ def url(node: tuple[str, Path], monkeypatch: pytest.MonkeyPatch) -> str:
     return node[0]
 
 
+@pytest.mark.skipif(bool(why_none()), reason=why_none())
+def test_a_node_whose_java_ends_is_not_waited_for(tmp_path: Path) -> None:
+    without_memory = cassandra_cluster(tmp_path / "cassandra", heap_mb=1)
+    with pytest.raises(AssertionError, match="Java has ended with 1"), without_memory:
+        pass
+
+
 def test_records_move_there_and_back_and_the_table_is_told_before_it_is_made(
     url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
