@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
+from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
 from kvctl.experiments.check.guarantees import Guarantee
@@ -94,26 +95,11 @@ def _order(keys: Iterable[Sequence[Operation]]) -> Graph:
 
 def shortest_circle(after: Graph) -> list[int]:
     """A circle in the order, the shortest through one of its members; [] if there is none."""
-    before: defaultdict[int, set[int]] = defaultdict(set)
-    for one, others in after.items():
-        for other in others:
-            before[other].add(one)
-    free = deque(one for one in after if one not in before)
-    while free:  # take away all that nothing comes before
-        one = free.popleft()
-        for other in after.get(one, ()):
-            before[other].discard(one)
-            if not before[other]:
-                del before[other]
-                free.append(other)
-    if not before:
-        return []
-    passed: set[int] = set()
-    start = min(before)
-    while start not in passed:  # back from one to the other, until it goes round
-        passed.add(start)
-        start = min(before[start])
-    return _path(start, after)
+    try:
+        TopologicalSorter(after).prepare()
+    except CycleError as error:
+        return _path(min(error.args[1]), after)
+    return []
 
 
 def _path(start: int, after: Graph) -> list[int]:

@@ -32,8 +32,8 @@ def test_transactions_that_see_each_other_have_no_order(seen: str, result: Resul
     assert verdict.result is result
     if result is Result.INVALID:
         assert verdict.why == (
-            "serializability: no order fits these: (append x 2, append y 1) before "
-            "(append x 1, read y [1]) before the first again."
+            "serializability: no order fits these: (append x 1, read y [1]) before "
+            "(append x 2, append y 1) before the first again."
         )
 
 
