@@ -20,6 +20,7 @@ from typing import Any
 import msgspec
 
 from kvctl.client.client import DEFAULT_TIMEOUT_S, Client
+from kvctl.cluster.replicas.records.loading import delete_keys
 from kvctl.cluster_directory import choose_cluster
 from kvctl.experiments.bench.histogram import LatencyHistogram
 from kvctl.experiments.bench.worker import WorkerOrder, measure_together
@@ -31,22 +32,15 @@ from kvctl.experiments.bench.workload import (
 )
 from kvctl.experiments.bench.yardstick import Yardstick, await_quiet, measure_echo
 from kvctl.output.documents.experiments import BenchDocument
-from kvctl_node.errors import InvalidRequestError
 from kvctl_node.runtime.open_files import allow_open_files
 
 
 def remove_keys(client: Client, run: int | None = None) -> int:
     """Delete the keys of a run, None: of all; returns how many. Raises the first failure."""
     prefix = KEY_PREFIX if run is None else f"{KEY_PREFIX}{run:x}/"
-    keys = [result.key for result in client.scan(prefix, keys_only=True)]
-    with client.batch() as batch:
-        deletes = [batch.delete(key) for key in keys]
-    for one in deletes:
-        one.answered()
-    return len(keys)
+    return delete_keys(client, [result.key for result in client.scan(prefix, keys_only=True)])
 
 
-CLIENTS_MAX = 256
 _FILES_PER_CLIENT = 6
 """Pipes to and from a client's process, and files that are open while it starts."""
 _FILES = 64
@@ -97,8 +91,6 @@ def run_bench(
     Raises `InvalidRequestError` on options that cannot be, what a client raises when the cluster
     cannot be reached, and `KvctlError` when a process fails.
     """
-    if not 1 <= clients <= CLIENTS_MAX:
-        raise InvalidRequestError(f"there can be 1 to {CLIENTS_MAX} clients, not {clients}.")
     warm_up_s = min(WARM_UP_S_MAX, options.seconds * WARM_UP_SHARE)
     run = SystemRandom().getrandbits(32)
     options = msgspec.structs.replace(options, warm_up_s=warm_up_s, run=run)

@@ -37,6 +37,7 @@ from kvctl_node.protocol.client_messages import GetDone
 
 KEY_PREFIX = "bench/"
 VALUE_BYTES_MIN = 8
+SECONDS_MAX = 86_400
 _ERROR_SAMPLES = 5
 _DRAWN_TOGETHER = 64
 """Keys to read are drawn in groups, which costs less than one at a time."""
@@ -59,15 +60,9 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Random; tells this run's keys and values from another's."""
 
     def validate(self) -> None:
-        """Raises `InvalidRequestError` on the first option that cannot be."""
-        if self.workload not in ("put", "get", "mixed"):
-            raise InvalidRequestError(f"the workload is put, get or mixed, not {self.workload!r}.")
-        if self.put_kind not in ("overwrite", "blind"):
-            raise InvalidRequestError(f"puts are overwrite or blind, not {self.put_kind!r}.")
-        if self.in_flight < 1:
-            raise InvalidRequestError("at least one request has to be in flight.")
-        if not 0 < self.seconds <= 86_400:
-            raise InvalidRequestError(f"the time must be positive, not {self.seconds} seconds.")
+        """Raises `InvalidRequestError` on what the command line's own limits let through."""
+        if self.seconds > SECONDS_MAX:
+            raise InvalidRequestError("a benchmark lasts a day at most.")
         if self.value_bytes < VALUE_BYTES_MIN:
             raise InvalidRequestError(
                 f"a value needs {VALUE_BYTES_MIN} bytes at least to be verified, "

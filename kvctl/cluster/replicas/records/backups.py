@@ -26,7 +26,7 @@ from typing import IO, cast
 import msgspec
 
 from kvctl.client import Batch, Client, Pending
-from kvctl.cluster.replicas.records.loading import Fate, Loader, OnRefusal
+from kvctl.cluster.replicas.records.loading import Fate, Loader, OnRefusal, delete_keys
 from kvctl.cluster.replicas.records.read_ahead import Line, together
 from kvctl.cluster.replicas.records.record_lines import kept_of, parse_kept, read_lines
 from kvctl.output.documents.data import BackupDocument
@@ -177,8 +177,10 @@ class Restorer(Loader):
             )
         with gzip.open(directory / RECORDS) as unpacked:
             self.load(client, self._look_up(read_lines(cast("IO[bytes]", unpacked))), on_line)
-        is_whole = not (self.refused or self.indeterminate)
-        return _delete_others(client, self._keys) if replace and is_whole else 0
+        if not replace or self.refused or self.indeterminate:
+            return 0
+        there = (one.key for one in client.scan(keys_only=True))
+        return delete_keys(client, [key for key in there if _digest(key) not in self._keys])
 
     def _look_up(self, lines: Iterable[Line]) -> Iterator[Line]:
         """The lines; what the cluster has of their keys is read before, for many at once."""
@@ -205,13 +207,3 @@ class Restorer(Loader):
             batch.restore(key, kept, context=present.context, on_done=on_done)
         except StoreError as error:
             self.refuse(number, key, error)
-
-
-def _delete_others(client: Client, kept: set[bytes]) -> int:
-    """Delete all keys but these; how many. Raises the first failure."""
-    others = [one.key for one in client.scan(keys_only=True) if _digest(one.key) not in kept]
-    with client.batch() as batch:
-        deletes = [batch.delete(key) for key in others]
-    for one in deletes:
-        one.answered()
-    return len(others)

@@ -181,3 +181,12 @@ class Loader:
         if unnamed > 0 and self._named == REFUSALS_NAMED_MAX:
             parts.append(f"of which {unnamed} are not named")
         return ", ".join(parts) + "."
+
+
+def delete_keys(client: Client, keys: list[bytes]) -> int:
+    """Delete these keys; how many. Raises the first failure."""
+    with client.batch() as batch:
+        deletes = [batch.delete(key) for key in keys]
+    for one in deletes:
+        one.answered()
+    return len(keys)
