@@ -47,14 +47,12 @@ def main(arguments: list[str] | None = None) -> int:
     try:
         if options.autoscale:
             run_keeper(options.autoscale, cluster)
-            return 0
-        if options.gateway:
+        elif options.gateway:
             run_gateway(directory)
-            return 0
-        if options.see_members_through:
+        elif options.see_members_through:
             cluster.members.see_through(timeout_s=_MOVE_S)
-            return 0
-        cluster.run_deferred(options.nonce)
+        else:
+            cluster.run_deferred(options.nonce)
     except StoreError as error:
         print(error.message, file=sys.stderr)  # noqa: T201 - its log is its standard error
         return 1

@@ -17,8 +17,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
-from pathlib import Path
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
@@ -42,7 +41,7 @@ from kvctl.cluster.processes.node_processes import DEFERRED_MODULE
 from kvctl.cluster.processes.spawn import start_autoscaling
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError
-from kvctl_node.protocol.admin_messages import AUTOSCALED, CHANGES, AutoscaleNote, NoArguments
+from kvctl_node.protocol.admin_messages import AUTOSCALED, CHANGES, AutoscaleNote
 
 SAMPLE_S: Final = 5.0
 RESTART_S: Final = 1.0
@@ -53,7 +52,7 @@ def run_keeper(role: str, cluster: Cluster) -> None:
     if role == "worker":
         Worker(cluster).run()
     else:
-        watch(lambda: is_wanted(cluster), cluster.directory.path)
+        watch(cluster)
 
 
 def is_wanted(cluster: Cluster) -> bool:
@@ -64,11 +63,11 @@ def is_wanted(cluster: Cluster) -> bool:
         return False
 
 
-def watch(wanted: Callable[[], bool], path: Path) -> None:
+def watch(cluster: Cluster) -> None:
     """Start the worker again whenever it ends."""
     arguments = sys.argv[1:]
     arguments[arguments.index("watcher")] = "worker"
-    while wanted():
+    while is_wanted(cluster):
         command = [sys.executable, "-P", "-m", DEFERRED_MODULE, *arguments]
         subprocess.run(command, check=False, cwd="/")
         time.sleep(RESTART_S)
@@ -119,7 +118,7 @@ class Worker:
         self._remember_added([name for name in self._state.added if name in config.names])
         status = self._cluster.status()
         with NodeCommands(self._directory, config) as nodes:
-            changes = nodes.ask(dict.fromkeys(nodes.names, NoArguments()), CHANGES)
+            changes = nodes.told(CHANGES)
             sample = self._sampler.take(status, changes, self._state.added, time.monotonic())
             if not sample.servers:
                 return

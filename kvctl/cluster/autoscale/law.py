@@ -118,7 +118,7 @@ class AutoscaleLaw:
             self._rests_since_s = sample.at_s
             return Decision(STAY, load_of(self._config, sample.servers), "the members are changing")
         self._smooth(sample)
-        action, why = self._wish(sample)
+        action, why = self._wish()
         if action == STAY:
             return Decision(STAY, self._load, why)
         blocked = (
@@ -163,7 +163,7 @@ class AutoscaleLaw:
             elif not sample.obstacles:
                 self._low += 1
 
-    def _wish(self, sample: Sample) -> tuple[str, str]:
+    def _wish(self) -> tuple[str, str]:
         """The action that the load alone requires, and why."""
         percent = f"{self._load:.0%}"
         if self._high >= WINDOWS_OUT:

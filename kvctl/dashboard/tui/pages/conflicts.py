@@ -130,7 +130,7 @@ class ConflictsPage(Page):
                 del self._drafts[settled]
             at_ms = 0 if seen is None else seen.at_ms
             rows = [
-                _row(scene, one, at_ms, is_marked=one.key in self._marked)
+                _row(one, at_ms, is_marked=one.key in self._marked)
                 for one in self._keys.values()
                 if scene.matches(one.key)
             ]
@@ -279,7 +279,7 @@ def _is_text(conflict: KeyConflict) -> bool:
     return all(version.enc == "utf-8" for version in conflict.versions)
 
 
-def _row(scene: Scene, conflict: KeyConflict, at_ms: int, *, is_marked: bool) -> Row:
+def _row(conflict: KeyConflict, at_ms: int, *, is_marked: bool) -> Row:
     newest = newest_of(conflict)
     newest_ms = 0 if newest is None else newest.written_ms
     dots = "  ".join(

@@ -75,7 +75,6 @@ def format_for(accept: str) -> TextFormat:
 class ScrapeServer(ThreadingHTTPServer):
     """Answers each scrape with what `collect` returns."""
 
-    daemon_threads = True
     request_queue_size = 128
 
     def __init__(self, host: str, port: int, collect: Collect) -> None:
