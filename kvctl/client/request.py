@@ -152,6 +152,15 @@ class Pending(msgspec.Struct, eq=False):
         """Whether it replaces whatever its coordinator finds."""
         return isinstance(self.request, ClientPut) and self.request.kind == _OVERWRITE
 
+    @property
+    def may_forward(self) -> bool:
+        """Whether the node that is asked may hand it on."""
+        return not isinstance(self.request, ClientPut) or self.request.may_forward
+
+    def allow_forwarding(self) -> None:
+        """A node has said that it does not own the key of this put."""
+        self.request = msgspec.structs.replace(self.request, may_forward=True)
+
     def wait(self) -> None:
         """Block until done, without raising the request's error."""
         if not self.done:

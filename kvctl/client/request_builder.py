@@ -154,6 +154,7 @@ class RequestBuilder:
                 token,
                 replicas,
                 mode,
+                kind != _OVERWRITE,
             ),
             key,
             started_at,

@@ -15,8 +15,9 @@ Nothing happens between passes: the loop runs while somebody waits (`wait`) or s
 batch. It belongs to one thread. In a forked child it connects again.
 
 **No attempt of an overwrite should act after its success**: it could replace what is written next.
-So if a node dies that may have forwarded it, the retry waits until that attempt has expired. And if
-a node answers that was late before, the success waits until the retry is answered or has expired.
+So a node may forward it only after it has said that it must; if such a node dies, the retry waits
+until that attempt has expired. And if a node answers that was late before, the success waits until
+the retry is answered or has expired.
 """
 
 from __future__ import annotations
@@ -42,7 +43,13 @@ from kvctl.client.request import (
 from kvctl.client.routing import CONNECT_PATIENCE_S, FAILED_BEFORE, Router
 from kvctl.client.upkeep import Upkeep
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import ConfigError, InvalidRequestError, ProtocolError, StoreError
+from kvctl_node.errors import (
+    ConfigError,
+    FailureKind,
+    InvalidRequestError,
+    ProtocolError,
+    StoreError,
+)
 from kvctl_node.protocol.client_messages import ClientReply, Failed, PutsDone
 from kvctl_node.protocol.codec import decode_replies
 from kvctl_node.runtime.sockets.socket_poll import TO_READ_OR_SEND, SocketPoll
@@ -294,6 +301,11 @@ class RequestLoop:
             self._on_failed(pending, reply, now)
 
     def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
+        if failed.kind == FailureKind.NOT_OWNER:
+            if not pending.may_forward:  # else this answers an earlier attempt
+                pending.allow_forwarding()
+                self._assign(pending, now)
+            return
         if failed.wall_ms and self._was_wrong(pending, failed.wall_ms):
             self._assign(pending, now)
             return
@@ -374,7 +386,7 @@ class RequestLoop:
                 continue
             if pending.request.id not in fresh:
                 pending.give_up_attempt()
-                if pending.overwrites and self.router.may_be_forwarded(pending, now):
+                if pending.overwrites and pending.may_forward:
                     pending.node, pending.retry_at = None, pending.attempt_ends
                     continue
             self._assign(pending, now)

@@ -26,7 +26,6 @@ from operator import attrgetter
 from random import Random
 from typing import TYPE_CHECKING
 
-from kvctl.client.client_clock import monotonic
 from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.request import Pending
 from kvctl_node.config import ClusterConfig
@@ -40,8 +39,6 @@ CONNECT_PATIENCE_S = 0.25
 """A connection not made after this long is worth less than another (RFC 8305 waits as long)."""
 RECONNECT_AFTER_S = 0.25
 """A node that failed during a request is asked again by that request after this long."""
-OWNERS_KNOWN_S = 3.0
-"""For this time the owners are taken to be those that were told. A busy client asks more often."""
 CROWDED_FROM = 32
 """A node with fewer requests than this is never crowded."""
 CROWDED_FACTOR = 2
@@ -64,9 +61,6 @@ class Router:
         own = dc or next(iter(centers), "")
         self.connections: dict[str, Connection] = {}
         self.map: ClusterMap | None = None
-        self._own_all = config.names if len(config.nodes) <= config.quorum.n else ()
-        """The owners of every key, if no map is needed to tell them."""
-        self._learnt_at = monotonic()
         self._rng = rng
         self._partition_of: Callable[[bytes], int] | None = None
         self._healthy_owners: list[tuple[Connection, ...] | None] = []
@@ -81,7 +75,7 @@ class Router:
 
     def set_map(self, known: ClusterMap) -> None:
         """Route by this map from now on."""
-        self.map, self._learnt_at = known, monotonic()
+        self.map = known
         self._partition_of = known.ring.partition_of
         self.forget_health()
 
@@ -140,11 +134,6 @@ class Router:
             connection.name != pending.node and connection.name not in pending.avoided
             for connection in self._candidates(pending)
         )
-
-    def may_be_forwarded(self, pending: Pending, now: float) -> bool:
-        """Whether the node that is asked is not known, from recent news, to own the key."""
-        owners = self._own_all if self.map is None else self.map.owners_of(pending.key)
-        return pending.node not in owners or now - self._learnt_at > OWNERS_KNOWN_S
 
     def count_under_way(self, in_flight: Iterable[Pending]) -> None:
         """Set each connection's count of requests that were sent and not answered."""

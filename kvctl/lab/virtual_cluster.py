@@ -192,6 +192,7 @@ class VirtualCluster(VirtualHosts):
         client: int = 1,
         sequence: int | None = None,
         attempt: int = 0,
+        may_forward: bool = True,
         timeout_s: float = 5.0,
     ) -> ClientPut:
         """A put of this very moment."""
@@ -206,6 +207,7 @@ class VirtualCluster(VirtualHosts):
             sequence=number if sequence is None else sequence,
             started_ms=self.now.wall_ms,
             attempt=attempt,
+            may_forward=may_forward,
             context=context,
             w=w,
         )

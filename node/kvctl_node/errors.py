@@ -32,6 +32,8 @@ class FailureKind(IntEnum):
     """The causal context belongs to another key or cluster, or is damaged."""
     TOO_LARGE = 6
     """Key or value over its limit."""
+    NOT_OWNER = 7
+    """The node would have to forward the put, and may not; definitely not applied."""
 
 
 class StoreError(Exception):
@@ -130,4 +132,5 @@ ERROR_BY_FAILURE: dict[int, type[StoreError]] = {
     FailureKind.INVALID: InvalidRequestError,
     FailureKind.WRONG_CONTEXT: WrongContextError,
     FailureKind.TOO_LARGE: TooLargeError,
+    FailureKind.NOT_OWNER: UnavailableError,
 }

@@ -62,6 +62,8 @@ class ClientPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
     w: int = 0
     """0: the cluster's. With several data centers also a level: -1 local, -2 quorum, -3 each."""
     mode: int = 0
+    may_forward: bool = True
+    """False: the node coordinates it, or refuses. So the attempt ends when that node dies."""
 
 
 class ClientGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=2):

@@ -1,7 +1,8 @@
 """A request that is handed, once, to a node that holds the key.
 
 A node that fills no slot of the key passes the request to one that does, and passes the answer
-back. The target never forwards again.
+back. The target never forwards again. A forwarded put can outlive this node, so its client has to
+know of it: it may forbid that at first (`ClientPut.may_forward`).
 
 If the target falls silent, a get is `unavailable`, and another node is asked at once. Whether a put
 was applied cannot be known. So this node is silent about it, too: then its client sends the put

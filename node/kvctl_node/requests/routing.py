@@ -128,6 +128,9 @@ class Routing:
         elif origin.forwarded_by:
             refused = ReplicaRefused(origin.forward_id, FailureKind.UNAVAILABLE, "not a replica")
             here.outbox.send(origin.forwarded_by, refused)
+        elif isinstance(request, ClientPut) and not request.may_forward:
+            why = f"{here.name} does not own the key; nothing was stored."
+            send_answer(here.outbox, origin, Failed(request.id, FailureKind.NOT_OWNER, why))
         else:
             handed_on = ForwardedRequest(
                 here, request, slots, origin, now, self._detector, self._rng

@@ -139,6 +139,16 @@ def test_a_request_is_forwarded_once_to_a_node_that_holds_the_key():
     assert values(cluster.get(outsider, "k")) == ["v"]
 
 
+def test_a_put_that_may_not_be_forwarded_is_coordinated_or_refused():
+    cluster = VirtualCluster(5)
+    refused = cluster.put(outsider_of(cluster, "k"), "k", "v", may_forward=False)
+    assert failure_of(refused) == FailureKind.NOT_OWNER
+    cluster.run_for(1)
+    assert not any(cluster.copies("k").values())
+    owner = next(iter(cluster.copies("k")))
+    assert isinstance(cluster.put(owner, "k", "v", may_forward=False), PutDone)
+
+
 def test_a_forwarded_put_whose_target_is_silent_is_left_to_its_client():
     """An answer that nobody knows the fate of the put would end it; silence lets it go on."""
     cluster = VirtualCluster(5)

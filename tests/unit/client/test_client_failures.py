@@ -7,25 +7,21 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from random import Random
 from typing import Any
 
 import pytest
 import zmq
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from kvctl.client import request_loop, routing
 from kvctl.client.request import ATTEMPT_LEAST_S, plan_attempt
 from kvctl.errors import ClusterUnreachableError, exit_code_of
-from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import FailureKind, IndeterminateError, StoreError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, ClientRequest, Failed
 from tests.unit.client.scripted_node import (
     DEADLINE_S,
     NAMES,
-    PARTITIONS,
     ScriptedCluster,
     ScriptedNode,
     Silence,
@@ -162,38 +158,28 @@ def test_an_attempt_expires_on_the_wire_before_the_next_one_begins(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("knows_owners", "blind", "timeout_s", "waits"),
+    ("is_owner", "blind", "timeout_s", "waits"),
     [(False, False, 3.0, True), (True, False, DEADLINE_S, False), (False, True, DEADLINE_S, False)],
 )
 def test_an_overwrite_that_a_dead_node_may_have_forwarded_expires_before_its_retry(
-    cluster: ScriptedCluster,
-    monkeypatch: pytest.MonkeyPatch,
-    knows_owners: bool,
-    blind: bool,
-    timeout_s: float,
-    waits: bool,
+    cluster: ScriptedCluster, is_owner: bool, blind: bool, timeout_s: float, waits: bool
 ) -> None:
     """Else it could replace what was written after the retry was acknowledged."""
-    monkeypatch.setattr(routing, "OWNERS_KNOWN_S", DEADLINE_S if knows_owners else 0.0)
-    first_asked(cluster, "hang up", applying=False)
+    last_heard: list[ClientPut] = []
+
+    def answer(node: ScriptedNode, request: ClientRequest) -> ClientReply:
+        if not isinstance(request, ClientPut) or request.attempt:
+            return node.answer(request)
+        if not (is_owner or request.may_forward):
+            return Failed(request.id, FailureKind.NOT_OWNER, "not here.")
+        last_heard.append(request)
+        node.hang_up(applying=False)
+        return node.on_request(request)
+
+    cluster.script(answer)
     cluster.client(timeout_s=timeout_s).put("k", b"v", blind=blind)
-    first = min(cluster.received(ClientPut), key=lambda put: put.attempt)
-    assert (first.deadline_ms <= time.time() * 1000) == waits
-
-
-def test_where_not_all_own_a_key_only_the_map_tells_who_forwards(cluster: ScriptedCluster) -> None:
-    _, builder = cluster.parts()
-    config = replace(cluster.config(), quorum=QuorumConfig(n=1, r=1, w=1))
-    router, known = routing.Router(config, None, Random(1)), cluster.client().describe()
-    pending = builder.put("k", b"v", builder.put_terms())
-
-    def forwarders() -> list[str]:
-        asked = [replace(pending, node=name) for name in NAMES]
-        return [one.node for one in asked if router.may_be_forwarded(one, pending.started_at)]
-
-    assert forwarders() == NAMES
-    router.set_map(known._replace(ring=replace(known.ring, owners=(("n2",),) * PARTITIONS)))
-    assert forwarders() == ["n1", "n3"]
+    (unanswered,) = last_heard
+    assert (unanswered.deadline_ms <= time.time() * 1000) == waits
 
 
 @pytest.mark.slow
