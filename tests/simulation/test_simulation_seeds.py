@@ -50,7 +50,7 @@ def test_a_seed_replays_exactly_in_another_process_with_another_hash_seed() -> N
     program = "from tests.simulation.seeds import run_seed; print(run_seed(20_003).fingerprint)"
     done = subprocess.run(
         [sys.executable, "-c", program],
-        env={**os.environ, "PYTHONHASHSEED": "1", "PYTHONPATH": str(ROOT)},
+        env={**os.environ, "PYTHONHASHSEED": "1", "PYTHONPATH": os.pathsep.join(sys.path)},
         cwd=ROOT,
         capture_output=True,
         text=True,
