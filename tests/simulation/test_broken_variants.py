@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from inspect import getmembers, isfunction
+from itertools import permutations
 
 import msgspec
 import pytest
@@ -18,8 +19,10 @@ from kvctl.lab.virtual_network import LinkQuality
 from kvctl_node.config import QuorumConfig, RepairConfig
 from tests.simulation import broken_variants as variants
 from tests.simulation.broken_variants import Variant
-from tests.simulation.options import TIMING, Action, Fault, Options
+from tests.simulation.options import TIMING, Action, Fault, Options, draw_options
 from tests.simulation.seeds import run_seed
+from tests.simulation.simulation import Simulation
+from tests.simulation.world import clients
 
 SEEDS = 40
 Circumstances = Callable[[Options], Options]
@@ -124,6 +127,15 @@ R_ONE = narrowed(
     actions={Action.BLOCKING_GET: 3, Action.OVERWRITE: 1},
 )
 """R = W = 1 and slow links: replicas differ most of the time."""
+FORWARDS = narrowed(
+    nodes=4,
+    quorum=QuorumConfig(3, 1, 1, "strict"),
+    latency_s=(0.0005, 0.002),
+    clients=30,
+    think_s=0.2,
+    actions={Action.OVERWRITE: 1},
+)
+"""R = W = 1, and one node that does not own the key."""
 RACES = narrowed(
     latency_s=(0.0001, 0.1),
     think_s=0.02,
@@ -232,6 +244,23 @@ def test_the_checkers_catch_a_broken_variant(case: Case, monkeypatch: pytest.Mon
             assert violation.number in case.breaks, violation
             return
     raise AssertionError(f"{case} passed {SEEDS} seeds")
+
+
+@pytest.mark.parametrize("waits", [True, False])
+def test_a_client_that_does_not_wait_for_a_dead_forwarder_loses_a_later_write(
+    waits: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Seeds meet this too rarely: what it forwarded arrives late, and owners hear of no retry."""
+    if not waits:
+        monkeypatch.setattr(clients, "outlives_its_node", lambda _: False)
+    run = Simulation(FORWARDS(draw_options(0)))
+    owners = run.owners_of(b"k1")
+    (forwarder,) = run.hosts.keys() - owners
+    run.set_cuts(set(permutations(owners, 2)))
+    run.network.quality.update({(forwarder, one): LinkQuality(delay_s=0.3) for one in owners})
+    run.time.at(0.6, lambda: run.kill(forwarder))
+    run.play()
+    assert (run.violation and run.violation.number) == (None if waits else 22), run.violation
 
 
 def test_every_broken_variant_has_its_case() -> None:

@@ -3,7 +3,8 @@
 They behave as the client library does. A request is asked of one node; a definite refusal is taken
 to another node under the same attempt number; silence ends the attempt, whose deadline the nodes
 know, and the next attempt carries a higher number. Each client has a wall clock of its own.
-They are harder on the nodes in one thing: when a node dies, they repeat every put at once.
+They let a node forward an overwrite at once if it does not own the key just then. So they are
+refused for that only while owners change.
 """
 
 from __future__ import annotations
@@ -47,6 +48,12 @@ _KINDS = {
     Action.CONTEXT: PutKind.CONTEXT,
     Action.READ_MODIFY_WRITE: PutKind.CONTEXT,
 }
+
+
+def outlives_its_node(request: ClientGet | ClientPut) -> bool:
+    """Whether this attempt can replace a later write after its node has died."""
+    is_overwrite = isinstance(request, ClientPut) and request.kind == PutKind.OVERWRITE
+    return is_overwrite and request.may_forward
 
 
 class Client:
@@ -136,6 +143,7 @@ class Client:
                 started_ms=self._wall_ms(now_s),
                 context=encode_token(encode_context(seen), cluster_id="simulation", key=key),
                 w=w,
+                may_forward=kind is not PutKind.OVERWRITE,
             )
         )
 
@@ -162,6 +170,8 @@ class Client:
         attempt_s, node_s = left_s * ATTEMPT_SHARE, left_s * ATTEMPT_SHARE - skew_s
         if node_s < ATTEMPT_LEAST_S:
             attempt_s = node_s = left_s
+        if isinstance(request, ClientPut) and self._via not in self._cluster.owners_of(request.key):
+            request = msgspec.structs.replace(request, may_forward=True)
         # Ids are new for each attempt only here, so that a stale answer is known for what it is.
         request = msgspec.structs.replace(
             request, id=self._cluster.next_id(), deadline_ms=self._wall_ms(now_s + node_s)
@@ -193,10 +203,11 @@ class Client:
 
     def on_broken(self, name: str) -> None:
         """The connection to a node broke: its answer will not come, another node may know."""
-        if self._request is None or self._via != name:
+        request = self._request
+        if request is None or self._via != name:
             return
-        request_id = self._request.id
-        self._cluster.time.after(LATENCY_S, lambda: self._on_silence(request_id))
+        if not outlives_its_node(request):
+            self._cluster.time.after(LATENCY_S, lambda: self._on_silence(request.id))
 
     # ------------------------------------------------------------ answers
 
@@ -217,6 +228,10 @@ class Client:
             self._on_get_done(request.key, reply.content)
 
     def _on_failed(self, failed: Failed) -> None:
+        if failed.kind == FailureKind.NOT_OWNER:
+            self._request = msgspec.structs.replace(self._request, may_forward=True)
+            self._attempt()
+            return
         self._refused_by.append(self._via)
         time_left = self._cluster.time.time_s < self._deadline_s - ATTEMPT_LEAST_S
         if (

@@ -175,6 +175,7 @@ class DiskOracle:
         for history, version in self._minted:
             version.durable = True
             self._judge_repetition(history, version, now_s)
+            self._judge_lateness(history, version)
             version.write.dots.add(version.dot)
         for history, dots in self._reaped:
             history.reaped |= dots
@@ -217,6 +218,14 @@ class DiskOracle:
                     f"{write} was at a quorum as {text_of(dot)} since {settled_s:.3f} and was "
                     f"applied again as {text_of(version.dot)}.",
                 )
+
+    def _judge_lateness(self, history: KeyHistory, version: Version) -> None:
+        write = version.write
+        for dot in sorted(version.seen_ended):
+            later = history.versions[dot].write
+            if later.started_s > write.over_s:
+                what = f"{write} was over at {write.over_s:.3f}, and supersedes {later}."
+                raise Violation(22, history.key, what)
 
     # ------------------------------------------------------------ hints
 

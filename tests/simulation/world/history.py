@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Set
 from dataclasses import dataclass, field
 from enum import Enum
+from math import inf
 
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.protocol.client_messages import PutKind
@@ -44,6 +45,10 @@ class Write:
     found: frozenset[Dot] = frozenset()
     """What it has to supersede, as all owners held it."""
     ended_s: float = 0.0
+    last_id: int = 0
+    """Of the attempt that came last."""
+    over_s: float = inf
+    """When that one was acknowledged: its client does not go on before."""
     outcome: PutState = PutState.UNKNOWN
     sent_again: bool = False
     """An attempt was given up without an answer, and another one made."""

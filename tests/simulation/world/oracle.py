@@ -7,6 +7,7 @@ what the nodes themselves conclude:
 
 * an object may have seen a version only if it still has it, or has one that rightly ended it (1);
 * it may not hold two versions of which one ended the other (4, 8);
+* a put that is over supersedes nothing that began later, by whichever attempt (22);
 * an answer's context covers no more than what its client has seen or wrote (4);
 * an acknowledged version is durable on W distinct nodes by the time of the answer (19).
 
@@ -17,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import lru_cache
+from math import inf
 from typing import TYPE_CHECKING
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
@@ -152,6 +154,7 @@ class Oracle:
         elif write.outcome is PutState.REFUSED:
             write.outcome = PutState.UNKNOWN
         write.sent_again |= request.attempt > 0
+        write.last_id, write.over_s = request.id, inf
         self._puts[request.id] = write
 
     def _new_write(self, request: ClientPut) -> Write:
@@ -190,6 +193,8 @@ class Oracle:
             if write.outcome is not PutState.ACKED:
                 write.outcome, write.ended_s = PutState.ACKED, self.world.time.time_s
                 write.coordinator = reply.coordinator
+            if reply.id == write.last_id:
+                write.over_s = self.world.time.time_s
             self.judge_put_done(write, reply)
         elif write.outcome is not PutState.ACKED:
             assert isinstance(reply, Failed)

@@ -20,6 +20,7 @@ PROMISES: Final = {
     19: "what is acknowledged is durable on W nodes",
     20: "one request id, one visible value",
     21: "what was refused as unavailable is never read",
+    22: "a request that is over supersedes no write that began later",
     23: "one map for each epoch, by legal steps, and none goes back on a disk",
     24: "whoever together answers reads has every acknowledged write",
     25: "reads go to new owners when W of them have what was acknowledged",
