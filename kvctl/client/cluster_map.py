@@ -1,7 +1,7 @@
 """Who the members are and who owns what, as one node described it.
 
-Any node serves any client, so a map only saves a hop: a stale one costs a forward. The map also
-tells whether a put may have been forwarded (`request_loop`).
+Any node serves any client, so a map only saves a hop: a stale one costs a forward, and for an
+overwrite a refusal before that (`request_loop`).
 """
 
 from __future__ import annotations

@@ -15,9 +15,9 @@ Nothing happens between passes: the loop runs while somebody waits (`wait`) or s
 batch. It belongs to one thread. In a forked child it connects again.
 
 **No attempt of an overwrite should act after its success**: it could replace what is written next.
-So a node may forward it only after it has said that it must; if such a node dies, the retry waits
-until that attempt has expired. And if a node answers that was late before, the success waits until
-the retry is answered or has expired.
+So it may be forwarded only after some node has said that it must. If the node that is asked dies
+after that, the retry waits until the attempt has expired. And if a node answers that was late
+before, the success waits until the retry is answered or has expired.
 """
 
 from __future__ import annotations
@@ -303,6 +303,7 @@ class RequestLoop:
     def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
         if failed.kind == FailureKind.NOT_OWNER:
             if not pending.may_forward:  # else this answers an earlier attempt
+                self._take_back(pending)
                 pending.allow_forwarding()
                 self._assign(pending, now)
             return

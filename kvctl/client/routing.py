@@ -1,6 +1,6 @@
 """Which node to ask. Any node can answer, but an owner of the key answers faster.
 
-Any node coordinates any request, so a wrong choice costs a hop and never a wrong answer. A one-shot
+Any node coordinates any request, so a wrong choice costs time and never a wrong answer. A one-shot
 client knows no map and asks a random member. A client that lives longer knows the partition map.
 Its puts go to the key's first healthy owner. Its gets are spread over all healthy owners.
 

@@ -182,6 +182,16 @@ def test_an_overwrite_that_a_dead_node_may_have_forwarded_expires_before_its_ret
     assert (unanswered.deadline_ms <= time.time() * 1000) == waits
 
 
+def test_refusals_that_come_together_have_a_put_sent_again_once(cluster: ScriptedCluster) -> None:
+    loop, builder = cluster.parts()
+    pending = builder.put("k", b"v", builder.put_terms(via="n1"))
+    loop.submit(pending)  # as if an earlier refusal had queued it again
+    connection, refusal = loop.router.connections["n1"], FailureKind.NOT_OWNER
+    loop._take(connection, pending.request.id, Failed(pending.request.id, refusal, ""), 0.0)
+    assert connection.unsent == [pending]
+    assert pending.may_forward
+
+
 @pytest.mark.slow
 def test_a_late_success_is_not_taken_for_that_of_a_retry_at_the_same_node(
     cluster: ScriptedCluster,
