@@ -77,6 +77,8 @@ class NodeRun(msgspec.Struct, frozen=True):
     actor_epoch: int = 0
     """Highest ever seen; see `kvctl_node.membership.identity`."""
     deferred: DeferredAction | None = None
+    given_up: bool = False
+    """It was to be declared lost. So nobody waits for its data, even if it is started again."""
 
     @property
     def identity(self) -> ProcessIdentity | None:

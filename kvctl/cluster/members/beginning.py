@@ -175,11 +175,16 @@ def _as_wanted(config: ClusterConfig, wanted: WantedChange) -> ClusterConfig:
     return msgspec.structs.replace(config, nodes=specs, members_changed=True)
 
 
+def _end_for_good(held: HeldState, names: Sequence[str]) -> None:
+    held.remember_of(names, given_up=True)
+    stop_nodes(held, names, grace_s=_GRACE_S)
+
+
 def declare_lost(
     held: HeldState, nodes: NodeCommands, names: Sequence[str], *, timeout_s: float
 ) -> None:
     """Have the nodes agree that these disks never return. Their processes are ended for good."""
-    stop_nodes(held, names, grace_s=_GRACE_S)
+    _end_for_good(held, names)
     asked: ChangesAnswer | None = None
     for _ in looks(timeout_s, every_s=_ASK_PAUSE_S):
         newest = newest_of(nodes.told(CHANGES))
@@ -203,7 +208,7 @@ def force_lost(held: HeldState, nodes: NodeCommands, names: Sequence[str]) -> No
 
     Raises `ContradictionError` if one of them does not answer: it could go on with the others' map.
     """
-    stop_nodes(held, names, grace_s=_GRACE_S)
+    _end_for_good(held, names)
     staying = [name for name in nodes.names if name not in names]
     answers = nodes.told(CHANGES, staying)
     silent = [name for name in staying if name not in answers]

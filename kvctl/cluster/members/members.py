@@ -240,6 +240,9 @@ class Members:
                 force_lost(held, nodes, names)
             else:
                 declare_lost(held, nodes, names, timeout_s=timeout_s)
+        self._caller.notify(
+            f"given up for good: {', '.join(names)}. If this command fails now, repeat it."
+        )
 
 
 def _is_changing(nodes: NodeCommands) -> bool:

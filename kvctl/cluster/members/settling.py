@@ -36,7 +36,8 @@ def settle(held: HeldState) -> None:
         snapshots = nodes.connections.ask_status(answers, timeout_s=ANSWER_TIMEOUT_S)
     _follow_quorum(held, snapshots)
     for name in dispensable(held.config.names, answers):
-        discard_node(held, name, is_empty=name in answers)
+        has_handed_over = name in answers and not held.run.node(name).given_up
+        discard_node(held, name, is_empty=has_handed_over)
 
 
 def resume_change(held: HeldState) -> None:
@@ -92,6 +93,7 @@ def discard_node(held: HeldState, name: str, *, is_empty: bool) -> None:
                 shutil.rmtree(aside)
     except OSError as error:
         raise HomeError(f"cannot move {path} away: {error.strerror}.") from error
+    held.remember_of((name,), given_up=False)
 
 
 def _free_place(folder: Path, name: str) -> Path:

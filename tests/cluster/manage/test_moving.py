@@ -8,10 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kvctl
-from kvctl.cluster.disk.held_state import HeldState
-from kvctl.cluster.disk.locking import hold_lock
-from kvctl.cluster.members.beginning import start_new_servers
+from kvctl.cluster.disk.held_state import HeldState, hold
+from kvctl.cluster.disk.locking import Caller, hold_lock
+from kvctl.cluster.members.beginning import declare_lost, start_new_servers
 from kvctl.cluster.members.wanted import joining, leaving
+from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.settings.up_options import UpOptions
 from kvctl_node.errors import UnavailableError
 from tests.cluster.quick_timing import quick
@@ -43,7 +44,7 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
         assert all(count.result(timeout=30) for count in counts)
         assert abs(shares["n4"] - 1 / 3) < 0.01
         assert cluster.nodes == ("n2", "n3", "n4")
-        assert not cluster.directory.node("n1").exists()
+        assert not list(cluster.directory.path.glob("*/n1*/")), "it has handed over all it had"
 
         cluster.remove_node(lost=True)
         assert len(cluster.running_pids()) == 3, "no name is nobody, not all"
@@ -58,6 +59,16 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
         cluster.members.carry_out(by_force, timeout_s=30)
         assert cluster.nodes == ("n4",)
         assert cluster.client().get("0-0").found
+
+
+def test_the_disk_of_a_lost_node_is_kept_though_it_was_started_again() -> None:
+    with kvctl.Cluster(config=quick(UpOptions(nodes=4))) as cluster:
+        directory = cluster.directory
+        with hold(directory, Caller()) as held, NodeCommands(directory, held.config) as nodes:
+            declare_lost(held, nodes, ["n4"], timeout_s=30)  # and the command was killed
+        cluster.start("n4")
+        cluster.remove_node("n4")
+        assert (directory.path / "removed" / "n4.1").exists()
 
 
 def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() -> None:
