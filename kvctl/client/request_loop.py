@@ -301,11 +301,12 @@ class RequestLoop:
             self._on_failed(pending, reply, now)
 
     def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
+        if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:
+            return  # this answers an earlier attempt
+        self._take_back(pending)  # the refusal of an earlier attempt may have queued it again
         if failed.kind == FailureKind.NOT_OWNER:
-            if not pending.may_forward:  # else this answers an earlier attempt
-                self._take_back(pending)
-                pending.allow_forwarding()
-                self._assign(pending, now)
+            pending.allow_forwarding()
+            self._assign(pending, now)
             return
         if failed.wall_ms and self._was_wrong(pending, failed.wall_ms):
             self._assign(pending, now)

@@ -192,6 +192,16 @@ def test_refusals_that_come_together_have_a_put_sent_again_once(cluster: Scripte
     assert pending.may_forward
 
 
+def test_a_put_that_fails_while_it_is_queued_again_is_not_sent(cluster: ScriptedCluster) -> None:
+    loop, builder = cluster.parts()
+    pending = builder.put("k", b"v", builder.put_terms(via="n1"))
+    loop.submit(pending)  # as if an earlier refusal had queued it again
+    connection, refusal = loop.router.connections["n1"], FailureKind.UNAVAILABLE
+    loop._take(connection, pending.request.id, Failed(pending.request.id, refusal, ""), 0.0)
+    assert pending.done
+    assert not connection.unsent
+
+
 @pytest.mark.slow
 def test_a_late_success_is_not_taken_for_that_of_a_retry_at_the_same_node(
     cluster: ScriptedCluster,
