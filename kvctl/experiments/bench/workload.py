@@ -60,9 +60,17 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Random; tells this run's keys and values from another's."""
 
     def validate(self) -> None:
-        """Raises `InvalidRequestError` on what the command line's own limits let through."""
+        """Raises `InvalidRequestError` on the first option that cannot be."""
+        if self.workload not in ("put", "get", "mixed"):
+            raise InvalidRequestError(f"the workload is put, get or mixed, not {self.workload!r}.")
+        if self.put_kind not in ("overwrite", "blind"):
+            raise InvalidRequestError(f"puts are overwrite or blind, not {self.put_kind!r}.")
+        if self.in_flight < 1:
+            raise InvalidRequestError("at least one request has to be in flight.")
         if self.seconds > SECONDS_MAX:
             raise InvalidRequestError("a benchmark lasts a day at most.")
+        if not self.seconds > 0:
+            raise InvalidRequestError(f"the time must be positive, not {self.seconds} seconds.")
         if self.value_bytes < VALUE_BYTES_MIN:
             raise InvalidRequestError(
                 f"a value needs {VALUE_BYTES_MIN} bytes at least to be verified, "

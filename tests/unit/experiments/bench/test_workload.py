@@ -111,7 +111,18 @@ def test_no_key_has_two_requests_in_flight(cluster: ScriptedCluster) -> None:
         assert len({one.key for one in frame}) == len(frame)
 
 
-@pytest.mark.parametrize("wrong", [{"seconds": 86_401.0}, {"value_bytes": 7}, {"keys": 31}])
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        {"workload": "scan"},
+        {"put_kind": "context"},
+        {"in_flight": 0},
+        {"seconds": 0.0},
+        {"seconds": 86_401.0},
+        {"value_bytes": 7},
+        {"keys": 31},
+    ],
+)
 def test_options_that_cannot_be_are_refused(wrong: dict[str, object]) -> None:
     with pytest.raises(InvalidRequestError):
         msgspec.structs.replace(SMALL, **wrong).validate()
