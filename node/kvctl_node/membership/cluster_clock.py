@@ -46,29 +46,20 @@ class ClusterClock:
         """How far the own clock stepped last, either way, and when."""
         self.correction_ms = 0
         """What is added to the own clock."""
-        self._reading = self._as_read = Instant(0.0, 0)
-        """The last reading, and what it was translated to: a turn has one time."""
-
-    @property
-    def wall_ms(self) -> int:
+        self.wall_ms = 0
         """The last reading of the own clock, uncorrected, as peers are told."""
-        return self._reading.wall_ms
 
     def read(self, now: Instant) -> Instant:
         """A reading of the own clock, as the cluster's. HOT PATH."""
-        if now is self._reading:
-            return self._as_read
-        monotonic_s, wall_ms = now.monotonic_s, now.wall_ms
-        difference_ms = wall_ms - monotonic_s * 1000
+        difference_ms = now.wall_ms - now.monotonic_s * 1000
         stepped_ms = self._difference_ms - difference_ms
-        if stepped_ms > self._tolerance_ms or -stepped_ms > self._tolerance_ms:
+        if abs(stepped_ms) > self._tolerance_ms:
             self.correction_ms += round(stepped_ms)
-            self._step_ms, self._step_s = abs(round(stepped_ms)), monotonic_s
-        self._difference_ms = difference_ms
-        self._reading = self._as_read = now
+            self._step_ms, self._step_s = abs(round(stepped_ms)), now.monotonic_s
+        self._difference_ms, self.wall_ms = difference_ms, now.wall_ms
         if self.correction_ms:
-            self._as_read = Instant(monotonic_s, wall_ms + self.correction_ms)
-        return self._as_read
+            return Instant(now.monotonic_s, now.wall_ms + self.correction_ms)
+        return now
 
     def is_over(self, deadline_ms: int, now: Instant) -> bool:
         """Whether a deadline that another node set is over by that node's time, too: its clock may
