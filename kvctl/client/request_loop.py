@@ -40,7 +40,7 @@ from kvctl.client.request import (
     error_of_silence,
     may_try_another,
 )
-from kvctl.client.routing import CONNECT_PATIENCE_S, FAILED_BEFORE, Router
+from kvctl.client.routing import CONNECT_PATIENCE_S, CROWDED_FROM, FAILED_BEFORE, Router
 from kvctl.client.upkeep import Upkeep
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import (
@@ -130,13 +130,13 @@ class RequestLoop:
         while not pending.done:
             self.turn()
 
-    def turn(self) -> None:
-        """One pass; blocks until something arrives or the next sweep is due."""
+    def turn(self, *, blocks: bool = True) -> None:
+        """One pass; as a rule it blocks until something arrives or the next sweep is due."""
         if self._turned_by:
             raise error_of_second_user(self._turned_by)
         self._turned_by = get_ident()
         try:
-            self._turn()
+            self._turn(blocks)
         finally:
             self._turned_by = 0
 
@@ -153,8 +153,7 @@ class RequestLoop:
             if waits or self._turned_by != get_ident():
                 raise error_of_second_user(self._turned_by)
         elif self._by_descriptor:
-            self._sweep_at = 0.0
-            self.turn()
+            self.turn(blocks=False)
 
     def begin_anew(self) -> None:
         """In a forked child: sockets, and answers to come, are the parent's."""
@@ -205,16 +204,16 @@ class RequestLoop:
 
     # ------------------------------------------------------------ one pass
 
-    def _turn(self) -> None:
+    def _turn(self, blocks: bool) -> None:
         if self.router.wanted:
             self._connect_wanted()
-        self.router.note_crowds()
+        if len(self._in_flight) >= CROWDED_FROM:  # else the sweep notes that a crowd is gone
+            self.router.note_crowds()
         for one in self.router.connections.values():
             if one.unsent and one.state is ConnectionState.READY and not one.gathers:
                 self._flush(one)
-        wait_s = self._sweep_at - monotonic()
-        wait_ms = 0 if wait_s <= 0 or self._settled else int(wait_s * 1000) + 1
-        ready = self._poll.wait(wait_ms)
+        wait_s = self._sweep_at - monotonic() if blocks and not self._settled else 0.0
+        ready = self._poll.wait(int(wait_s * 1000) + 1 if wait_s > 0.0 else 0)
         now = monotonic()
         changed: list[Connection] = []
         for descriptor in ready:
@@ -403,7 +402,6 @@ class RequestLoop:
     # ------------------------------------------------------------ the sweep
 
     def _sweep(self, now: float) -> None:
-        self.router.count_under_way(self._in_flight.values())
         for pending in list(self._in_flight.values()):
             if pending.done:
                 continue
@@ -417,6 +415,8 @@ class RequestLoop:
                     self._assign(pending, now)
             elif now >= pending.attempt_ends:
                 self._on_attempt_over(pending, now)
+        self.router.count_under_way(self._in_flight.values())
+        self.router.note_crowds()
         for connection in list(self.router.connections.values()):
             if (
                 connection.unsent

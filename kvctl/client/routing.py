@@ -142,7 +142,7 @@ class Router:
             connection.under_way = counts[connection.name] - len(connection.unsent)
 
     def note_crowds(self) -> None:
-        """Mark the connections whose node is crowded. Called once in a pass."""
+        """Mark the connections whose node is crowded."""
         counts = [(one.outstanding, one) for one in self.connections.values() if one.healthy]
         if counts:
             least = min([count for count, _ in counts])
