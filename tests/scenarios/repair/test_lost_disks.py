@@ -41,6 +41,14 @@ def test_a_wiped_disk_is_rebuilt_from_its_co_owners(only_peers_remember):
     assert cluster.node("n2").parts.replica.unproven == set()
 
 
+def test_owners_that_answer_no_comparison_do_not_keep_a_node_from_the_others():
+    cluster = VirtualCluster(5, n=5, r=2, w=4)
+    silent = ("n1", "n2")
+    cluster.tap = lambda _, to, message: not (to in silent and isinstance(message, MerkleQuery))
+    wipe(cluster, "n5")
+    assert cluster.run_until(lambda: events(cluster, "rebuild_finished"), 60)
+
+
 @pytest.mark.slow
 def test_an_empty_disk_is_sent_each_copy_once_however_long_it_takes():
     cluster = VirtualCluster(3, repair=RepairConfig(keys_per_s=100))
