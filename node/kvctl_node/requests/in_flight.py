@@ -28,7 +28,8 @@ RESOLUTION_MS: Final = 32
 """How much later than its deadline a request may be told of it, so that the node does not wake up
 for each of them: most are over by then."""
 COLLECTING_MAX: Final = 65_536
-"""Requests that were answered and still collect late replies; the oldest go beyond this."""
+"""Requests that were answered and still collect late replies; the oldest go beyond this. They leave
+no hints: a replica that missed such a put gets it by a comparison."""
 
 
 class RequestsInFlight:

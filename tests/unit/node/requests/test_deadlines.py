@@ -4,6 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl_node.ports import Instant
+from kvctl_node.requests import in_flight
 from kvctl_node.requests.in_flight import RESOLUTION_MS, RequestsInFlight
 
 
@@ -36,3 +37,13 @@ def test_every_deadline_is_told_once_in_time(deadlines, steps):
         late = [one for one in requests if not one.done and one.due_ms + RESOLUTION_MS < now_ms]
         assert not late
     assert not table.coordinated
+
+
+def test_of_too_many_requests_the_oldest_answered_ones_go(monkeypatch):
+    monkeypatch.setattr(in_flight, "COLLECTING_MAX", 2)
+    table = RequestsInFlight(unanswered_max=1)
+    for number in range(5):
+        request = Waiting(number, 1000)
+        request.answered = number > 0
+        table.adopt(request)
+    assert list(table.coordinated) == [0, 3, 4]
