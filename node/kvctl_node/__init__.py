@@ -1,6 +1,7 @@
 """One node of the store: a pure protocol core, a storage engine, and a runtime around them.
 
-**One put**, with the files that hand it on:
+**One put**, with the files that hand it on. Its key lies in a partition, which N nodes own. W of
+them have to store a put, and R to answer a get.
 
     the client's frame comes in
        1 runtime/event_loop                          a turn: take in, handle, COMMIT, then send
@@ -8,9 +9,9 @@
        3 protocol/codec                              a frame is decoded into requests
        4 core/node                                   hands each to the part that understands it
     it finds its nodes
-       5 requests/checks                             is the request sound?
-       6 requests/slots                              which nodes fill the N slots of the key now?
-       7 requests/routing                            coordinate it here, or forward it?
+       5 requests/routing                            coordinate it here, or forward it? It asks:
+       6 requests/checks                             is the request sound?
+       7 requests/slots                              which nodes fill the N slots of the key now?
     it is stored here
        8 requests/puts/put_coordinator               one put, up to the last acknowledgement
        9 replication/replica/copies                  mints the new version on the local copy
@@ -19,7 +20,7 @@
     it is sent to the other replicas
       12 requests/puts/sending                       to whom, and who is only left a hint
       13 ports/outbox                                a `ReplicaPut` for each, until all is durable
-      14 storage/commit_log                          COMMIT: all that the turn wrote is one row
+      14 storage/commit_log                          COMMIT: the whole turn is one transaction
     each replica has a turn of its own
       15 replication/replica/service                 `on_replica_put` merges, and acknowledges
     the acknowledgements come in
@@ -27,32 +28,37 @@
       17 requests/quorum                             counts slots, up to W
       18 requests/puts/put_answers                   the answer, in words if it is a failure
 
-**An owner that is away** when the put comes: the next node clockwise stands in for it. It stores
-the copy, and notes in the record for whom it is: a hint (`HintedHandoff.keep`). When the owner
-answers a probe again (`Node.on_ping_ack`), `HintedHandoff` sends it the copy, its `ReplicaService`
-merges that, and the acknowledgement removes the hint. If nobody can stand in, or if the owner is
-missed only later, the coordinator leaves the hint in its own copy.
+**An owner that is away**: in sloppy mode, the default, the next node clockwise that is no owner
+stands in for it. It stores the copy, and notes in the record for whom it is: a hint
+(`replication/handoff/hinted_handoff`). When the owner answers a probe again (`Node.on_ping_ack`),
+it is sent the copy, and its acknowledgement removes the hint. The stand-in drops the copy once W
+owners hold it (`replication/handoff/stray_copies`). If nobody can stand in, as among three nodes,
+or if an owner does not acknowledge, the coordinator leaves the hint in its own copy. Such a hint
+may expire. Then a comparison or a read repair brings the copy.
 
-**One lost disk**: a node starts with an empty disk, or with an old copy of its directory.
+**A lost or restored disk**: a node starts with an empty disk, or with an old copy of its directory.
 
        1 storage/disk/disk_mark                      is this the disk that stopped here?
-       2 membership/identity                         if not, it gets a uuid and an actor of its own
-       3 membership/agreement/map_chain              who owns what may have changed: ask first
-       4 replication/filling/disk_screening          an old copy: drop keys deleted since then
+       2 membership/identity                         if not, it gets a new uuid and a new actor
+       3 membership/agreement/map_chain              if members ever changed, ask who owns what
+       4 replication/filling/disk_screening          an old copy: drop keys that others have reaped
        5 replication/filling/filling                 a partition counts in no read until step 9
        6 replication/anti_entropy/schedule           compares with one owner after the other
        7 replication/anti_entropy/comparison         goes down the Merkle tree, to keys that differ
-       8 replication/anti_entropy/answers            an owner sends what is missing here
-       9 replication/filling/filling                 enough owners were whole: so is this node
+       8 replication/anti_entropy/answers            each side merges what the other has more
+       9 replication/filling/filling                 compared with enough owners, it is whole again
 
-Until step 4 ends, the node serves nothing and answers no probe (`core/admission`): others stand in
-for it, and leave hints. From then on writes reach it, and reads do not count it. If only a table of
-the disk is damaged, `replication/filling/quarantine` gives up its partitions, and 5 to 9 follow.
+Until step 4 ends, the node serves no data and answers no probe (`core/admission`): others stand in
+for it, and leave hints. From then on writes reach it. Its partitions are **filling**: reads do not
+count them (`Replica.unproven`) until they are **whole**. If only a table of the disk is damaged,
+`replication/filling/quarantine` gives up its partitions, and 5 to 9 follow.
 
-**The words for nodes**, seen from one key: its **owners** (or primaries) are the N nodes in the
+**Words**, seen from one key: its **owners** (or primaries) are the N nodes in the
 **row** of its partition; there are two rows while owners change. Each owner has a **slot** to fill.
 While it is away, the next node clockwise, a **fallback**, may **stand in** for it. Whoever holds a
-copy is a **replica**. A **dot** names one write: an actor, such as `n1#3`, and its count.
+copy is a **replica**. A **dot** names one write: an **actor**, such as `n1#3`, and its count.
+A node takes a new actor whenever it may have lost that count. To **reap** a deleted key is to
+forget its tombstone, once all owners hold it.
 
 **The folders.** `core` is the node as a pure state machine, and builds its parts. `requests` of
 clients are coordinated there, and `replication` keeps the copies alike. `causality` has the rules

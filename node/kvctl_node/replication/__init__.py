@@ -5,21 +5,21 @@
 * `anti_entropy`: two replicas compare what they hold.
 * `filling`: partitions of which a node may lack something, after a loss or a move.
 * `own_progress`: how far all of these are with a change of owners.
-* `conversation`: how a task that takes many questions is told from top to bottom.
+* `conversation`: a task that takes many questions, written as one generator.
 
-**How a copy travels.** Its receiver merges it into its own (`Replica.apply`), and answers once that
-is durable. To merge twice changes nothing, so whatever is lost is sent again. A message past its
-deadline is not merged, since its key may have been deleted and forgotten since. There are four
-senders, and each has to learn something else from the answer:
+**How a copy travels.** Its receiver merges it into its own (`replica/copies`), and answers once
+that is durable. To merge twice changes nothing, so whatever is lost can be sent again. A message
+past its deadline is not merged, since its key may have been deleted and reaped since. Each sender
+has to learn something else from the answer:
 
-    sender                   message      what it learns, and then does
-    a put, or a read repair  ReplicaPut   stored: it counts toward W; an overwrite hears what
-                                          was there
-    `hinted_handoff`         HandoffPut   stored by an owner: the hint goes
-    `stray_copies`           HomeCopies   who holds just this, asked by digest first: with W
-                                          owners the copy goes
-    `comparison`             RepairKeys   what the receiver has more: that is merged here
+    sender            message      what the answer tells
+    a put             ReplicaPut   it counts toward W; for an overwrite, what was there before
+    a read repair     ReplicaPut   only a blocking one waits for it
+    `hinted_handoff`  HandoffPut   an owner has it: the hint goes
+    `stray_copies`    HomeCopies   which owners hold it, first asked by digest; with W it is dropped
+    `comparison`      RepairKeys   what the receiver has more: that is merged here
 
-A node that fills is also sent small copies with the list of their keys (`MerkleKeysReply`). Nodes
-of 0.2.0 know these messages and no others, which is why a cluster can be upgraded node by node.
+Puts also travel several in a message, and by a relay to another data center. A node that fills is
+sent small copies with the list of their keys (`MerkleKeysReply`). Nodes of 0.2.0 use the same
+messages, which is why a cluster can be upgraded node by node.
 """

@@ -23,7 +23,7 @@ from tests.scenarios.repair.repairing import agree_on
 
 PACKAGE = Path(kvctl_node.__file__).parent
 STORY = kvctl_node.__doc__ or ""
-OF_A_PUT, _, OF_A_DISK = re.split(r"\*\*An owner|\*\*One lost", STORY.split("**The words")[0])
+OF_A_PUT, _, OF_A_DISK = re.split(r"\*\*An owner|\*\*A lost", STORY.split("**Words")[0])
 
 
 def numbered(story: str) -> list[str]:

@@ -1,15 +1,15 @@
 """Stray copies: copies on a node that does not own them.
 
-A former owner has them after a move, and a stand-in after an owner was away. Nobody reads them, but
-they must not simply be dropped: one may be the only copy left of an acknowledged write. So they are
-brought to their owners first:
+A former owner has them after a move, and a stand-in after an owner was away. They must not simply
+be dropped: one may be the only copy left of an acknowledged write. So they are brought to their
+owners first:
 
     find ──▶ ask all owners: have you just this? ──▶ send it to those who have not ──▶ drop
              a few hundred at a time, by digest       they merge it                     if W of each
                                                                                         row have it
 
 There is one way for all drops. The copy of a stand-in does not go with its hint: the hint went to
-one owner, and the write counted on two copies.
+one owner, and the write counted on W copies.
 
 A copy goes only if it is still the same (compare-and-delete), and if it has no hint left. All
 partitions are walked over after a start and after every change of owners; apart from
