@@ -29,42 +29,44 @@ them have to store a put, and R to answer a get.
       18 requests/puts/put_answers                   the answer, in words if it is a failure
 
 **An owner that is away**: in sloppy mode, the default, the next node clockwise that is no owner
-stands in for it. It stores the copy, and notes in the record for whom it is: a hint
-(`replication/handoff/hinted_handoff`). When the owner answers a probe again (`Node.on_ping_ack`),
-it is sent the copy, and its acknowledgement removes the hint. The stand-in drops the copy once W
-owners hold it (`replication/handoff/stray_copies`). If nobody can stand in, as among three nodes,
-or if an owner does not acknowledge, the coordinator leaves the hint in its own copy. Such a hint
-may expire. Then a comparison or a read repair brings the copy.
+stands in for it. It stores the copy, and notes in the record for whom it is: a hint. When the owner
+answers a probe again, `replication/handoff/hinted_handoff` sends it the copy, and its
+acknowledgement removes the hint. With no hint left, and W owners that hold it, the stand-in drops
+its copy (`replication/handoff/stray_copies`). If nobody can stand in, as among three nodes, or if
+an owner does not acknowledge, the coordinator leaves the hint in its own copy. Unlike a stand-in's,
+that hint may expire. Then a comparison or a read repair brings the copy.
 
 **A lost or restored disk**: a node starts with an empty disk, or with an old copy of its directory.
 
        1 storage/disk/disk_mark                      is this the disk that stopped here?
-       2 membership/identity                         if not, it gets a new uuid and a new actor
-       3 membership/agreement/map_chain              if members ever changed, ask who owns what
+       2 membership/identity                         if not, or if it is empty: a new uuid and actor
+       3 membership/agreement/agreement              asks who owns what; waits if that ever changed
        4 replication/filling/disk_screening          an old copy: drop keys that others have reaped
        5 replication/filling/filling                 a partition counts in no read until step 9
        6 replication/anti_entropy/schedule           compares with one owner after the other
        7 replication/anti_entropy/comparison         goes down the Merkle tree, to keys that differ
-       8 replication/anti_entropy/answers            each side merges what the other has more
+       8 replication/anti_entropy/answers            the owner's half: both merge what they lacked
        9 replication/filling/filling                 compared with enough owners, it is whole again
 
-Until step 4 ends, the node serves no data and answers no probe (`core/admission`): others stand in
-for it, and leave hints. From then on writes reach it. Its partitions are **filling**: reads do not
-count them (`Replica.unproven`) until they are **whole**. If only a table of the disk is damaged,
-`replication/filling/quarantine` gives up its partitions, and 5 to 9 follow.
+Until step 4 ends, the node serves no data and answers no probe (`core/admission`): others leave
+hints for it. From then on writes reach it. Its partitions are **filling**, and count in no read,
+until they are **whole**; by default that takes both other owners (`Filling.is_enough`). A snapshot
+of the file system can pass step 1. Then kvctl's count of starts, or a peer's gossip, gives it away.
+If only a table is damaged, `replication/filling/quarantine` gives up its partitions; 5 to 9 follow.
 
-**Words**, seen from one key: its **owners** (or primaries) are the N nodes in the
-**row** of its partition; there are two rows while owners change. Each owner has a **slot** to fill.
-While it is away, the next node clockwise, a **fallback**, may **stand in** for it. Whoever holds a
-copy is a **replica**. A **dot** names one write: an **actor**, such as `n1#3`, and its count.
-A node takes a new actor whenever it may have lost that count. To **reap** a deleted key is to
-forget its tombstone, once all owners hold it.
+**Words**, seen from one key: its **owners** (or primaries) are the N nodes in the **row** of its
+partition; there are two rows while owners change. Each owner has a **slot** to fill. While it is
+away, a **fallback**, which is any other node, may **stand in** for it. Whoever holds a copy is a
+**replica**. A **dot** names one write: an **actor**, such as `n1#3`, and its count. A node takes a
+new actor whenever it may have lost that count. To **reap** a deleted key is to forget its
+tombstone, after a grace time and with the consent of all members. A **probe** is a `Ping`. In a
+**comparison** two owners find the keys that differ, by trees of hashes (Merkle trees).
 
-**The folders.** `core` is the node as a pure state machine, and builds its parts. `requests` of
-clients are coordinated there, and `replication` keeps the copies alike. `causality` has the rules
-of versions. `membership` tells who belongs to the cluster and who can be reached, `ownership` who
-owns what. `storage` is the disk, `runtime` the loop, the sockets and the logs. `ports` are the
-interfaces to both, `protocol` the messages, and `config` is the cluster's configuration. Beside
+**The folders.** `core` is the node as a pure state machine, and builds its parts. `requests`
+coordinates what clients ask, and `replication` keeps the copies alike. `causality` has the rules of
+versions. `membership` tells who belongs to the cluster and who can be reached, `ownership` who owns
+what. `storage` is the disk, `runtime` the loop, the sockets and the logs, and `ports` are the
+interfaces to these two. `protocol` has the messages, `config` the cluster's configuration. Beside
 them, `node_process` opens, runs and closes a node, and `errors` say what a caller may conclude from
 a failure.
 

@@ -22,10 +22,10 @@ otherwise each would send the same copies.
 **When it is enough** (`is_enough`). An acknowledged write is on W of the N disks of its owners, and
 fewer than W are lost between two comparisons. So any N - W + 1 owners that lack nothing include one
 that has it. In the same way any R of them include one that has what a read returned after it had
-repaired others: it had made sure of N - R + 1. All owners together, those whose disks never return
-left out, know everything that can be known. With several data centers as much has to hold of this
-node's own center, for writes that only had to reach a majority there. A node that replaces an owner
-need only be compared with that one.
+repaired others: that read had made sure of N - R + 1. All owners together, those whose disks never
+return left out, know everything that can be known. With several data centers as much has to hold of
+this node's own center, for writes that only had to reach a majority there. A node that replaces an
+owner need only be compared with that one.
 
 Those who stay are compared as well where a row becomes thinner
 (`ownership.topology.placement.is_thinner`). They are authoritative all the while.

@@ -25,7 +25,7 @@ A node that leaves gives its copies to those owners that are there, and its hint
 
 Invariants: a hint that counted toward a write quorum is never dropped before its target has the
 copy, or W owners have it, unless its copy is damaged (at the byte limit a node refuses to stand in
-instead); any other that is dropped is counted.
+instead); any other that is dropped is added to `dropped`.
 """
 
 from __future__ import annotations

@@ -10,6 +10,7 @@
 
 Until it is stored locally, a put that fails is definitely not stored (`unavailable`, or a refusal).
 From then on it may be (`indeterminate`; Dynamo §4.5, and Maelstrom's two kinds of errors).
+An owner that does not acknowledge is left a hint here.
 
 An overwriting put supersedes what a read quorum holds now. To ask first would cost a round trip
 that almost always learns nothing. So the put supersedes what the coordinator's own copy holds, and
