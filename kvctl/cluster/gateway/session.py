@@ -78,9 +78,8 @@ class Session:
 
     def collect(self) -> None:
         """Move known answers, up to the first unknown one, to `unsent`, while it has room."""
-        if self.multi is not None and self.multi.is_alone and not self.parser.is_amid_command:
-            self.multi.tell()
-            self.multi = None
+        if self.multi is not None:
+            self._end_lone_multi(self.multi)
         answers, unsent = self.answers, self.unsent
         while answers and (data := answers[0].data) is not None:
             if len(unsent) >= UNSENT_BYTES_MAX:
@@ -89,6 +88,14 @@ class Session:
             if large := answers.popleft().large:
                 unsent += large
                 unsent += b"\r\n"
+
+    def _end_lone_multi(self, multi: RefusedMulti) -> None:
+        """Answer it if nothing follows. A client is not silent while its commands wait."""
+        if self.commands is not None:
+            multi.silent_since = monotonic()
+        elif multi.is_alone and (self.ends or not self.parser.is_amid_command):
+            multi.tell()
+            self.multi = None
 
 
 class Answer(msgspec.Struct, eq=False):
@@ -160,12 +167,12 @@ class RefusedMulti(msgspec.Struct, eq=False):
 
     answer: Answer
     refusal: str
-    begun_at: float
+    silent_since: float
 
     @property
     def is_alone(self) -> bool:
         """Whether its client waits for the answer."""
-        return self.answer.data is None and monotonic() - self.begun_at >= MULTI_ALONE_S
+        return self.answer.data is None and monotonic() - self.silent_since >= MULTI_ALONE_S
 
     def tell(self) -> None:
         """Answer it, if that was not done."""

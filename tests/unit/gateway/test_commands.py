@@ -198,6 +198,29 @@ def test_a_client_that_hears_of_the_refusal_of_its_transaction_goes_on_without_o
     assert gateway.ask(session, "EXEC").startswith(b"-ERR EXEC is refused")
 
 
+def test_a_transaction_that_waits_for_room_is_not_taken_for_a_lone_multi(
+    gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl.cluster.gateway.session.monotonic", lambda: 1.0)
+    monkeypatch.setattr("kvctl.cluster.gateway.dispatch.monotonic", lambda: 0.0)
+    session = gateway.session()
+    session.commands = iter([[b"PING"]])
+    assert gateway.ask(session, "MULTI") == b""
+    session.commands = None  # more may wait in the socket
+    assert gateway.answers(session) == b""
+    assert b"-ERR SET was not carried out" in gateway.ask(session, "SET a 1")
+
+
+def test_a_connection_that_ends_amid_a_transaction_has_all_its_answers(
+    gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl.cluster.gateway.session.MULTI_ALONE_S", 0.0)
+    session = gateway.session()
+    assert list(session.parser.read(b"*3\r\n$3\r\nSET\r\n")) == []
+    session.ends = True
+    assert gateway.ask(session, "MULTI").startswith(b"-ERR MULTI is refused")
+
+
 def test_what_a_leaderless_store_cannot_promise_is_refused_with_the_reason(
     gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
