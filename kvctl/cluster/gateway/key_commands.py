@@ -8,6 +8,7 @@ from functools import partial
 from kvctl.client.results import GetResult
 from kvctl.cluster.gateway.key_queue import Outcome, Take
 from kvctl.cluster.gateway.replies import OK, Value
+from kvctl.cluster.gateway.resp_parser import number_in
 from kvctl.cluster.gateway.session import Answer
 from kvctl.cluster.gateway.store import Command, Store
 
@@ -48,7 +49,7 @@ def _quorum(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     if len(arguments) == 1:
         answer.say({"n": usual.n, "r": session.r or usual.r, "w": session.w or usual.w})
         return
-    numbers = [int(word) if word.isdigit() else -1 for word in arguments[1:]]
+    numbers = [number_in(word) for word in arguments[1:]]
     if len(numbers) != 2 or not all(0 <= one <= usual.n for one in numbers):
         answer.refuse(f"KV.QUORUM takes R and W, from 1 to {usual.n}; 0 is the cluster's own.")
         return

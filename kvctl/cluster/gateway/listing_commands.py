@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from kvctl.client.request import Page, Pending, Place
+from kvctl.cluster.gateway.resp_parser import number_in
 from kvctl.cluster.gateway.session import Answer
 from kvctl.cluster.gateway.store import Command, Store
 from kvctl_node.errors import StoreError
@@ -126,21 +127,21 @@ def _dbsize(store: Store, answer: Answer, arguments: list[bytes]) -> None:
 def _scan(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     partitions = store.config.partitions
     words = {name.upper(): word for name, word in zip(*[iter(arguments[2:])] * 2, strict=False)}
-    cursor, count = arguments[1], words.pop(b"COUNT", b"%d" % _COUNT)
+    cursor, count = number_in(arguments[1]), number_in(words.pop(b"COUNT", b"%d" % _COUNT))
     pattern, kind = Pattern(words.pop(b"MATCH", b"*")), words.pop(b"TYPE", b"string")
     if words or len(arguments) % 2:
         answer.refuse("syntax error: SCAN takes a cursor, MATCH, COUNT and TYPE.")
-    elif not cursor.isdigit() or int(cursor) >= partitions:
+    elif not 0 <= cursor < partitions:
         answer.refuse("invalid cursor")
-    elif not count.isdigit() or not int(count):
+    elif count < 1:
         answer.refuse("value is not an integer or out of range")
     elif kind.lower() != b"string":
         answer.say(["0", []])
     else:
         found: list[bytes] = []
-        on_page = partial(_scan_page, answer, pattern, int(count), partitions, found)
-        limit = min(max(int(count), _PAGE_LEAST), PAGE_KEYS)
-        _walk(store, answer, (int(cursor), b""), pattern.prefix, limit, on_page)
+        on_page = partial(_scan_page, answer, pattern, count, partitions, found)
+        limit = min(max(count, _PAGE_LEAST), PAGE_KEYS)
+        _walk(store, answer, (cursor, b""), pattern.prefix, limit, on_page)
 
 
 def _scan_page(

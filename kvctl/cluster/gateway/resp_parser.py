@@ -31,6 +31,7 @@ STRANGER_ARGUMENTS_MAX: Final = 10
 STRANGER_BYTES_MAX: Final = 16 * 1024
 """Limits before authentication."""
 _DIGITS_MAX = 10
+_ARGUMENT_DIGITS_MAX = 20
 _END = b"\r\n"
 _COUNTS = {b"*%d" % count: count for count in range(1, 17)}
 """The first lines of commands that the fast path reads."""
@@ -160,6 +161,11 @@ class RespParser:
             # A web page can make a browser send HTTP here, with commands in the body.
             raise FrameError("this is not a web server.")
         return words
+
+
+def number_in(word: bytes) -> int:
+    """An argument as a number from 0 on; -1 if it is none, or too long for Redis."""
+    return int(word) if word.isdigit() and len(word) <= _ARGUMENT_DIGITS_MAX else -1
 
 
 def _words(line: bytes) -> list[bytes]:

@@ -268,6 +268,8 @@ def test_what_a_leaderless_store_cannot_promise_is_refused_with_the_reason(
         ("INFO server", b"$"),
         ("SCAN 5000", b"-ERR invalid cursor"),
         ("SCAN 0 COUNT", b"-ERR syntax error"),
+        pytest.param("SCAN " + "1" * 5000, b"-ERR invalid cursor", id="a long cursor"),
+        pytest.param("KV.QUORUM 1 " + "1" * 5000, b"-ERR KV.QUORUM takes", id="a long W"),
     ],
 )
 def test_a_command_and_how_its_answer_begins(
