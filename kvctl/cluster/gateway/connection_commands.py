@@ -88,7 +88,7 @@ def _hello(store: Store, answer: Answer, arguments: list[bytes]) -> None:
         answer.refuse("HELLO must be called with the password: HELLO 3 AUTH default ...", "NOAUTH")
         return
     if len(arguments) > 1:
-        session.protocol = int(arguments[1])
+        session.protocol = answer.protocol = int(arguments[1])
     answer.say(
         {
             "server": "redis",

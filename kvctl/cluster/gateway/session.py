@@ -72,7 +72,7 @@ class Session:
 
     def expect(self) -> Answer:
         """Reserve the place of the next answer."""
-        answer = Answer(self)
+        answer = Answer(self, self.protocol)
         self.answers.append(answer)
         return answer
 
@@ -102,6 +102,8 @@ class Answer(msgspec.Struct, eq=False):
     """The answer to one command."""
 
     session: Session
+    protocol: int
+    """That of the session when the command came: a later HELLO or RESET does not change it."""
     data: bytes | None = None
     """The encoded answer; None until it is known."""
     large: bytes = b""
@@ -109,7 +111,7 @@ class Answer(msgspec.Struct, eq=False):
 
     def say(self, value: Value) -> None:
         """Answer with a value."""
-        self.data = encode(value, self.session.protocol)
+        self.data = encode(value, self.protocol)
 
     def refuse(self, text: str, code: str = "ERR") -> None:
         """Answer with an error."""
@@ -124,7 +126,7 @@ class Answer(msgspec.Struct, eq=False):
                 self.data = conflict(outcome.key, len(outcome.values))
                 return
             if value is None:
-                self.data = NOTHING[self.session.protocol]
+                self.data = NOTHING[self.protocol]
             elif len(value) < LARGE_BYTES:
                 self.data = bulk(value)
             else:

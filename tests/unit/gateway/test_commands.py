@@ -278,6 +278,13 @@ def test_a_command_and_how_its_answer_begins(
     assert gateway.ask(gateway.session(), line).startswith(answer)
 
 
+def test_an_answer_has_the_protocol_in_which_it_was_asked_for(gateway: MemoryGateway) -> None:
+    session = gateway.session()
+    gateway.say(session, b"GET", b"a")
+    gateway.say(session, b"MGET", b"a")
+    assert gateway.ask(session, "HELLO 3").startswith(b"$-1\r\n*1\r\n$-1\r\n%7")
+
+
 def test_a_connection_is_described_as_clients_expect_it(gateway: MemoryGateway) -> None:
     session = gateway.session()
     gateway.ask(session, "CLIENT SETNAME me")
