@@ -1,4 +1,6 @@
-"""SCAN, KEYS and DBSIZE: they read the ring page by page, while other commands go on.
+"""SCAN, KEYS and DBSIZE: they read the ring page by page, while other connections go on.
+
+On its own connection a listing runs alone. So it shows the writes before it, and none behind it.
 
 A cursor of SCAN is the partition at which the next call begins (0: the start, and the end). A call
 always ends between two partitions, so the gateway keeps no state, and a cursor is valid on every
@@ -95,7 +97,7 @@ def _walk(
         if on_page([key for key, _ in page.entries], page.following) and page.following:
             store.keys.scan(page.following, prefix, limit=limit, on_done=take)
 
-    store.keys.scan(place, prefix, limit=limit, on_done=take)
+    answer.session.run_alone(partial(store.keys.scan, place, prefix, limit=limit, on_done=take))
 
 
 def _keys(store: Store, answer: Answer, arguments: list[bytes]) -> None:

@@ -7,7 +7,7 @@ its place when it is read, and answers are sent up to the first unknown one.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import msgspec
 
@@ -48,6 +48,10 @@ class Session:
         """Commands that have arrived and wait for room; None if more can be read."""
         self.ends = False
         """Whether to close the connection after the last answer."""
+        self._is_alone = False
+        """Whether the last command shares the connection with no other; see `run_alone`."""
+        self._held: Callable[[], None] | None = None
+        """Begins that command, if it still waits."""
         self.parser = RespParser()
         self.admit(authenticated=authenticated)
 
@@ -68,13 +72,20 @@ class Session:
     @property
     def is_full(self) -> bool:
         """Whether the next command has to wait."""
-        return len(self.answers) >= ANSWERS_MAX or len(self.unsent) >= UNSENT_BYTES_MAX
+        answers_max = 1 if self._is_alone else ANSWERS_MAX
+        return len(self.answers) >= answers_max or len(self.unsent) >= UNSENT_BYTES_MAX
 
     def expect(self) -> Answer:
         """Reserve the place of the next answer."""
         answer = Answer(self, self.protocol)
         self.answers.append(answer)
+        self._is_alone = False
         return answer
+
+    def run_alone(self, begin: Callable[[], None]) -> None:
+        """Begin the last command when those before it are answered. Later ones wait for it."""
+        self._is_alone, self._held = True, begin
+        self.collect()
 
     def collect(self) -> None:
         """Move known answers, up to the first unknown one, to `unsent`, while it has room."""
@@ -88,6 +99,9 @@ class Session:
             if large := answers.popleft().large:
                 unsent += large
                 unsent += b"\r\n"
+        if self._held is not None and len(answers) == 1:
+            begin, self._held = self._held, None
+            begin()
 
     def _end_lone_multi(self, multi: RefusedMulti) -> None:
         """Answer it if nothing follows. A client is not silent while its commands wait."""

@@ -48,3 +48,17 @@ def test_it_never_waits_while_something_of_a_pipeline_is_left(
         server.close()
     assert answers == answer * count
     assert waits == 0
+
+
+def test_a_listing_shows_the_writes_before_it_in_a_pipeline_and_none_behind_it() -> None:
+    gateway = MemoryGateway()
+    gateway.batch.turn = lambda _: gateway.settle_all()  # type: ignore[attr-defined]
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        server = GatewayServer(gateway.store, listener, connections_max=1)
+        with socket.create_connection(listener.getsockname()) as client:
+            client.sendall(b"SET a 1\nDBSIZE\nSET b 1\nKEYS b\nDEL a b\nSCAN 0\nQUIT\n")
+            while not gateway.store.accepted or gateway.store.sessions:
+                server.run_once()
+            with client.makefile("rb") as answers:
+                assert answers.read().split() == b"+OK :1 +OK *1 $1 b :2 *2 $1 0 *0 +OK".split()
+        server.close()
