@@ -65,7 +65,7 @@ def check(
         check_linearizability(accounts, Budget(states_max)),
     ]
     if any(one.transaction is not None for one in history.operations):
-        findings.append(check_serializability(history))
+        findings.append(check_serializability(history, accounts))
     if promised is None:
         shown = {finding.guarantee for finding in findings if finding.looked_at}
         return conclude(history, findings, frozenset({Guarantee.LINEARIZABILITY, *shown}))

@@ -8,6 +8,9 @@ appended an element comes before who appended the next one; a reader comes after
 last element that it saw, and before who appended the next one. If these go round in a circle, there
 is no order of all transactions.
 
+Before that, each list has to fit by itself: all its reads agree on one order of appended elements,
+and the steps of a transaction follow each other in it.
+
 Source: Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations",
 2020.
 """
@@ -15,13 +18,15 @@ Source: Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experime
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
+from kvctl.experiments.check.checkers.accounting import KeyAccount
 from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.experiments.check.history.history import History
 from kvctl.experiments.check.history.operation import Operation, Outcome
+from kvctl.experiments.check.models.collection import AppendList
 from kvctl.experiments.check.verdict import Finding
 
 Graph = Mapping[int, set[int]]
@@ -30,14 +35,27 @@ _LATER = 1 << 60
 """From here on numbers stand for a moment, one of each key: that after its longest read."""
 
 
-def check_serializability(history: History) -> Finding:
-    """A circle of transactions for which there is no order."""
+def check_serializability(history: History, accounts: Sequence[KeyAccount]) -> Finding:
+    """Transactions for which there is no order: on one list by itself, or else in a circle."""
     finding = Finding(Guarantee.SERIALIZABILITY)
+    if not all(map(_shows_order, accounts)):
+        finding.gave_up = "only lists of distinct elements show an order of transactions"
+        return finding
     steps: defaultdict[int, list[Operation]] = defaultdict(list)
     for one in history.operations:
         steps[_transaction(one)].append(one)
-    finding.looked_at = sum(some[0].outcome is Outcome.OK for some in steps.values())
-    circle = [one for one in shortest_circle(_order(history.by_key.values())) if one < _LATER]
+    done = {number for number, some in steps.items() if some[0].outcome is Outcome.OK}
+    finding.looked_at = len(done)
+    for account in accounts:
+        if misfits := _without_order(account) or _against_own_steps(account):
+            numbers = dict.fromkeys(map(_transaction, misfits))
+            told = " and ".join(_shown(steps[number]) for number in numbers)
+            finding.add(account.key, f"no order explains {account.key} in {told}.", *misfits)
+    if finding.violations:
+        return finding
+    # A transaction without an answer was done as a whole if one of its elements was read.
+    done.update(_transaction(one) for account in accounts for one in _appends_read(account))
+    circle = [one for one in shortest_circle(_order(accounts, done)) if one < _LATER]
     if circle:
         told = " before ".join(_shown(steps[number]) for number in circle)
         shown = [one for number in circle for one in steps[number]]
@@ -54,41 +72,82 @@ def _shown(steps: Sequence[Operation]) -> str:
     return f"({', '.join(f'{one.f} {one.key} {one.shown}' for one in steps)})"
 
 
-def _order(keys: Iterable[Sequence[Operation]]) -> Graph:
+def _shows_order(account: KeyAccount) -> bool:
+    """Whether it is a list, and each element names its append."""
+    return isinstance(account.model, AppendList) and len(account.by_name) == len(account.changes)
+
+
+def _length(read: Operation) -> int:
+    return len(read.value or ())
+
+
+def _appends_read(account: KeyAccount) -> list[Operation]:
+    """In the order of the longest read."""
+    elements = max(map(account.model.shown, account.reads), key=len, default=())
+    return [account.by_name[element].operation for element in elements]
+
+
+def _without_order(account: KeyAccount) -> list[Operation]:
+    """Reads that contradict each other, or one that has an element twice or from no append."""
+    if not account.reads:
+        return []
+    longest = max(account.reads, key=_length)
+    elements = account.model.shown(longest)
+    if len(account.by_name.keys() & elements) < len(elements):
+        return [longest]
+    for read in account.reads:
+        if account.model.shown(read) != elements[: _length(read)]:
+            return [longest, read]
+    return []
+
+
+def _against_own_steps(account: KeyAccount) -> list[Operation]:
+    """A step that does not follow its transaction's last append, or follows a later one."""
+    appends = _appends_read(account)
+    ends = [None, *appends]  # the last append of the list, by its length
+    found = {one.invoked: ends[length] for length, one in enumerate(appends)}
+    found |= {read.invoked: ends[_length(read)] for read in account.reads}
+    own: dict[int, Operation] = {}
+    for step in account.operations:
+        number = _transaction(step)
+        if step.invoked in found:
+            last = found[step.invoked]
+            is_own = last is not None and _transaction(last) == number
+            if own.get(number) is not (last if is_own else None):
+                return [step] if step.f == "read" else [step, max(account.reads, key=_length)]
+        if step.f == "append":
+            own[number] = step
+    return []
+
+
+def _order(accounts: Iterable[KeyAccount], done: Set[int]) -> Graph:
+    """`done`: the transactions that took effect."""
     after: defaultdict[int, set[int]] = defaultdict(set)
-    for place, operations in enumerate(keys):
-        reads = [
-            (_transaction(one), tuple(one.value or ()))
-            for one in operations
-            if one.f == "read" and one.outcome is Outcome.OK
-        ]
-        appends = [one for one in operations if one.f == "append"]
-        writers = {one.value: _transaction(one) for one in appends if one.outcome != Outcome.FAIL}
-        elements = max((seen for _, seen in reads), key=len, default=())
-        shown = frozenset(elements)
-        unread = {
-            _transaction(one)
-            for one in appends
-            if one.outcome is Outcome.OK and one.value not in shown
+    for place, account in enumerate(accounts):
+        appends = _appends_read(account)
+        order = [*map(_transaction, appends)]
+        shown = {one.value for one in appends}
+        unread = done & {
+            _transaction(one.operation) for one in account.changes if one.name not in shown
         }
-        order = [writers.get(element) for element in elements]
-        pairs: list[tuple[int | None, int | None]] = [*pairwise(order)]
-        for reader, seen in reads:
-            if seen != elements[: len(seen)]:
-                continue  # the key has no order, which is told already
-            if seen:
-                pairs.append((order[len(seen) - 1], reader))
-            if seen != elements:
-                pairs.append((reader, order[len(seen)]))
+        pairs = [*pairwise(order)]
+        last = {*order[-1:]}
+        for read in account.reads:
+            reader, length = _transaction(read), _length(read)
+            if length:
+                pairs.append((order[length - 1], reader))
+            if length < len(order):
+                pairs.append((reader, order[length]))
+            else:
+                last.add(reader)
         # What nobody has read came after the longest read, and so after a moment that follows it. A
         # transaction can stand on both sides of that moment; two of those have no order.
-        last = {*order[-1:], *(one for one, seen in reads if seen == elements)}
         on_both = sorted(unread & last)
         pairs += [(one, _LATER + place) for one in last.difference(on_both)]
         pairs += [(_LATER + place, one) for one in unread]
         pairs += [(one, other) for one in on_both[:2] for other in unread]
         for one, other in pairs:
-            if one is not None and other is not None and one != other:
+            if one != other:
                 after[one].add(other)
     return after
 

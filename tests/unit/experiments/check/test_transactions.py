@@ -51,6 +51,46 @@ def test_what_nobody_has_read_came_after_all_reads(end: str, result: Result) -> 
     assert verdict.result is result
 
 
+def one_after_another(*transactions: str) -> History:
+    """Each as `ok [:append :x 1] [:r :y []]`: how it ended, and its steps."""
+    entries = [
+        f"{{:process {process}, :type :{kind}, :f :txn, :value [{steps}]}}"
+        for process, (end, _, steps) in enumerate(one.partition(" ") for one in transactions)
+        for kind in ("invoke", end)
+    ]
+    return History(lines_from_edn("\n".join(entries)))
+
+
+@pytest.mark.parametrize(
+    "transactions",
+    [
+        ("ok [:append :x 1] [:r :x []]",),
+        ("ok [:r :x [1]] [:append :x 1]",),
+        ("ok [:append :x 1] [:append :x 2]", "ok [:r :x [2 1]]"),
+        ("fail [:append :x 1] [:append :y 1]", "ok [:r :x [1]]"),
+        ("ok [:append :x 1] [:append :y 1]", "ok [:r :x [1 1]]"),
+        ("ok [:append :x 1]", "ok [:append :x 2]", "ok [:r :x [1 2]] [:r :x [2 1]]"),
+        ("info [:append :x 1] [:append :y 1]", "ok [:r :x [1]] [:r :y []]"),
+    ],
+)
+def test_reads_that_no_order_explains(transactions: tuple[str, ...]) -> None:
+    verdict = check(one_after_another(*transactions), "append", promised="serializability")
+    assert verdict.result is Result.INVALID
+
+
+@pytest.mark.parametrize(
+    ("workload", "steps"),
+    [
+        ("register", "[:w :x 1] [:r :x 1]"),
+        ("register", '[:w :x "a"] [:r :y nil]'),
+        ("append", "[:append :x 1] [:append :x 1] [:r :x [1 1]]"),
+    ],
+)
+def test_without_lists_of_distinct_elements_no_order_is_known(workload: str, steps: str) -> None:
+    verdict = check(one_after_another(f"ok {steps}"), workload, promised="serializability")
+    assert verdict.why.startswith("serializability is undecided")
+
+
 Transaction = list[list[Any]]
 """Its steps: [`append`, key, element] or [`r`, key, the elements that were read]."""
 
