@@ -184,7 +184,7 @@ def is_open(error: BaseException) -> bool:
             hidden = hidden.__cause__ or hidden.__context__
         return hidden is not None
     if not isinstance(error, ConnectionError | TimeoutError):
-        return False
+        return str(error).startswith("INDETERMINATE ")  # so says the gateway of a cluster of kvctl
     if isinstance(error, AuthenticationError | BusyLoadingError | MaxConnectionsError):
         return False
     return not _UNSENT.search(str(error))

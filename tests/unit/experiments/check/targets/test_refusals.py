@@ -28,6 +28,8 @@ def hidden(*causes: Exception) -> failures.RedisClusterException:
     [
         (SILENCE, True),
         (failures.ConnectionError("Connection closed by server."), True),
+        (failures.ResponseError("INDETERMINATE no answer came."), True),
+        (failures.ResponseError("UNAVAILABLE too few replicas."), False),
         (NOBODY, False),
         (failures.TimeoutError("Timeout connecting to server"), False),
         (failures.ConnectionError("Error 32 while writing to socket. Broken pipe."), False),
