@@ -6,6 +6,7 @@ A figure is SVG text, without scripts, fonts or links to other files.
 from __future__ import annotations
 
 import io
+import warnings
 from collections import defaultdict
 
 import numpy
@@ -26,7 +27,8 @@ BANDS = ("#c9d6ea", "#ead9c9", "#d9eac9", "#e6c9ea", "#eae6c9", "#c9eae6", "#d0d
 def svg_of(figure: Figure) -> str:
     """The figure as an `<svg>` element."""
     drawing = io.StringIO()
-    with rc_context({"svg.fonttype": "none", "svg.hashsalt": "kvctl"}):
+    with rc_context({"svg.fonttype": "none", "svg.hashsalt": "kvctl"}), warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "Glyph .* missing")  # the browser draws the text
         figure.savefig(drawing, format="svg", metadata={"Date": None})
     text = drawing.getvalue()
     return text[text.index("<svg") :]

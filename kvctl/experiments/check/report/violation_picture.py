@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
 
+from matplotlib import rc_context
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
@@ -40,6 +41,7 @@ MESSAGE_COLORS = ("#3a5fa0", "#a0562a")
 """For changes, and for reads."""
 
 
+@rc_context({"text.parse_math": False})  # a value with two dollar signs is no formula
 def draw_violation(history: History, violation: Violation) -> str:
     """The picture as an `<svg>` element; "" if no operation shows the violation."""
     if not violation.operations:

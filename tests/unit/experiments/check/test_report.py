@@ -59,6 +59,13 @@ def test_a_picture_shows_which_servers_stored_a_write_and_which_were_read() -> N
         assert re.findall(r">(n\d)<", picture) == shown
 
 
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("value", ["$a_b_c$", "$5-$6", "日本"])
+def test_a_picture_shows_a_value_as_it_is(value: str) -> None:
+    history = told(*one_by_one(f"0 read {value}"))
+    assert f">read {value}<" in draw_violation(history, check(history, "register").violations[0])
+
+
 def test_a_picture_begins_at_the_violation_and_not_at_all_that_was_read() -> None:
     lines = [f"0 {kind} add e{number}" for number in range(9) for kind in ("invoke", "ok")]
     shown = ";".join(f"e{number}" for number in range(8))
