@@ -127,9 +127,9 @@ def summary_lines(verdict: Verdict) -> Iterator[str]:
     yield f"operations: {counts}. hits of faults: {hits or 'no faults'}."
     for violation in verdict.violations[1:VIOLATIONS_TOLD]:
         yield f"also {violation.guarantee}: {violation.what}"
-    left = sum(finding.violated for finding in verdict.findings) - VIOLATIONS_TOLD
-    if verdict.violations and left > 0:
-        yield f"and {left:,} more."
+    violated = sum(one.violated for one in verdict.findings if one.guarantee in verdict.promised)
+    if violated > VIOLATIONS_TOLD:
+        yield f"and {violated - VIOLATIONS_TOLD:,} more."
 
 
 def hits_of(faults: Sequence[Fault]) -> dict[str, int]:

@@ -96,6 +96,11 @@ def test_a_history_without_operations_has_a_page_too() -> None:
     )
 
 
+def test_the_text_counts_only_violations_of_what_was_promised() -> None:
+    history = told(*one_by_one("0 write a | 0 read - | 0 read - | 0 read - | 0 read -"))
+    assert list(summary_lines(check(history, "register", promised="recency")))[-1] == "and 1 more."
+
+
 def test_the_text_begins_with_the_verdict_and_says_how_many_violations_there_are(
     history: History,
 ) -> None:
