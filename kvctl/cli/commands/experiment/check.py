@@ -189,7 +189,9 @@ def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCod
             path = quote(str(checked.directory.path))
             commands = (f"kvctl check --replay {path}", plan.command)
             directory, history = checked.directory, checked.history
-            keep_files(run, directory, history, checked.verdict, str(plan), commands, edn=edn)
+            keep_files(run, directory, history, checked.verdict, str(plan), commands)
+            if edn:
+                directory.keep_edn(history)
     return code
 
 
@@ -241,7 +243,7 @@ def _judge_recorded(
     """Judge the history `of_run`, or one in a `file` that anybody recorded.
 
     That of a run is judged by what the run was measured by, unless told otherwise, and the files
-    beside it are renewed. With a demand they stay as they are.
+    beside it are renewed. With a demand its verdict and its report stay as they are.
     """
     kept: RunDirectory | None = None
     promised: Sequence[str] = demand
@@ -262,10 +264,10 @@ def _judge_recorded(
         kept = RunDirectory(out)
         kept.make(None)
         kept.keep_history(history)
-    elif demand:
-        kept = None
-    if kept is not None:
-        keep_files(run, kept, history, verdict, title, commands, edn=edn)
+    if kept is not None and (out is not None or not demand):
+        keep_files(run, kept, history, verdict, title, commands)
+    if kept is not None and edn:
+        kept.keep_edn(history)
     return code
 
 
@@ -292,13 +294,9 @@ def keep_files(
     verdict: Verdict,
     title: str,
     commands: Sequence[str],
-    *,
-    edn: bool,
 ) -> None:
     """Write what belongs beside a history."""
     directory.keep_verdict(verdict)
-    if edn:
-        directory.keep_edn(history)
     if directory.keep_report(history, verdict, title=title, commands=commands):
         run.out.note(f"the report is {directory.report_path}.")
     else:

@@ -55,7 +55,8 @@ def test_a_history_of_jepsen_is_judged_by_what_it_shows(kvctl: Command, tmp_path
 def test_another_demand_leaves_what_a_run_is_measured_by(kvctl: Command, recorded: Path) -> None:
     arguments = ("check", "--analyse", str(recorded))
     assert kvctl(*arguments).code == 0
-    assert kvctl(*arguments, "--demand", "recency").code == 1
+    assert kvctl(*arguments, "--demand", "recency", "--edn").code == 1
+    assert (recorded / "history.edn").exists()
     assert kvctl(*arguments).code == 0
 
 
