@@ -7,7 +7,7 @@ force with their hits, and the last requests of the clients with their answers.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterator
 
 from kvctl.cli.commands.experiment.faults import COLUMNS
 from kvctl.cli.commands.observe.logs import format_event
@@ -28,25 +28,30 @@ VALUE_CHARS_MAX = 40
 def report_sections(name: str, cluster: Cluster, *, since_ms: int) -> list[tuple[str, str]]:
     """Title and text of each section; `name` is that of the fixture, `since_ms` wall-clock time."""
     parts = {
-        "last requests": [told_request(one) for two in cluster.clients for one in two.remembered],
+        "last requests": (told_request(one) for two in cluster.clients for one in two.remembered),
         "faults": _faults(cluster),
         "events": _events(cluster, since_ms),
     }
-    return [(f"{name}: {what}", "\n".join(lines) or "none") for what, lines in parts.items()]
+    return [(f"{name}: {what}", _text(lines)) for what, lines in parts.items()]
 
 
-def _events(cluster: Cluster, since_ms: int) -> Iterable[str]:
+def _text(lines: Iterator[str]) -> str:
+    """The test may have removed its cluster, and an error here would end the whole session."""
+    try:
+        return "\n".join(lines) or "none"
+    except StoreError as error:
+        return f"not known: {error.message}"
+
+
+def _events(cluster: Cluster, since_ms: int) -> Iterator[str]:
     told = events_told(cluster.directory, cluster.nodes)
     recent = (event for event in told if event.at_ms >= since_ms)
-    return map(format_event, deque(recent, maxlen=EVENTS_MAX))
+    yield from map(format_event, deque(recent, maxlen=EVENTS_MAX))
 
 
-def _faults(cluster: Cluster) -> Iterable[str]:
-    try:
-        away = [f"{node.id} is {node.state}" for node in cluster.status().nodes if node.state != UP]
-        return away + ["  ".join(cells_of(fault, COLUMNS)) for fault in cluster.faults()]
-    except StoreError as error:
-        return [f"not known: {error.message}"]
+def _faults(cluster: Cluster) -> Iterator[str]:
+    yield from (f"{node.id} is {node.state}" for node in cluster.status().nodes if node.state != UP)
+    yield from ("  ".join(cells_of(fault, COLUMNS)) for fault in cluster.faults())
 
 
 def told_request(pending: Pending) -> str:

@@ -12,6 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from kvctl import Cluster
+from kvctl.pytest_plugin.failure_report import report_sections
+
 ROOT = Path(__file__).resolve().parents[3]
 COMMON_NAMES = (
     "admin", "bench", "cli", "client", "cluster", "config", "demos", "errors", "node", "protocol",
@@ -223,6 +226,11 @@ def test_tests_of_a_worker_share_a_cluster_and_a_failure_tells_of_it(project: Pr
     assert "key_written  key=left behind" in output
     assert "kvctl_client: last requests" in output
     assert "put alone 'x': acknowledged by n1" in output
+
+
+def test_a_failure_is_told_though_its_cluster_is_gone() -> None:
+    sections = dict(report_sections("own", Cluster(nodes=1), since_ms=0))
+    assert sections["own: events"] == "not known: the cluster is not started."
 
 
 def test_each_test_has_the_shared_cluster_whole_and_empty(project: Project) -> None:
