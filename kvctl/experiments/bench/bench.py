@@ -32,6 +32,7 @@ from kvctl.experiments.bench.workload import (
 )
 from kvctl.experiments.bench.yardstick import Yardstick, await_quiet, measure_echo
 from kvctl.output.documents.experiments import BenchDocument
+from kvctl_node.errors import StoreError
 from kvctl_node.runtime.open_files import allow_open_files
 
 
@@ -60,6 +61,8 @@ class BenchReport(BenchDocument, kw_only=True):
     """Whether it was ended early."""
     removed: int = 0
     """Keys removed at the end."""
+    failure: StoreError | None = None
+    """What went wrong after the measurement, so that keys are left."""
 
     def to_json(self) -> dict[str, Any]:
         """The object that `kvctl bench -o json` prints."""
@@ -109,12 +112,15 @@ def run_bench(
         report = sum_up(options, measurements)
         if report.interrupted:
             return report
-        if echo is not None:
-            echo = echo.mean_with(_echo(client, order))
-            report.echo_per_s = round(echo.echo_per_s, 1)
-            report.echo_ms = round(echo.echo_ms, 4)
-        if not keep:
-            report.removed = remove_keys(client, options.run)
+        try:
+            if echo is not None:
+                echo = echo.mean_with(_echo(client, order))
+                report.echo_per_s = round(echo.echo_per_s, 1)
+                report.echo_ms = round(echo.echo_ms, 4)
+            if not keep:
+                report.removed = remove_keys(client, options.run)
+        except StoreError as error:
+            report.failure = error
         return report
 
 

@@ -16,6 +16,7 @@ import pytest
 
 from kvctl.cluster.cluster import Cluster
 from kvctl.experiments.bench import bench
+from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 
 DEADLINE_S = 30.0
@@ -130,6 +131,17 @@ def test_the_echoes_of_a_short_benchmark_take_no_longer_than_it(
     measured = kvctl("bench", "--keys", "200", "--time", "200ms", "--yardstick", "-o", "json")
     assert measured.document["echo_per_s"] > 0
     assert echo.call_args_list == [call(0.05)] * 2  # before and after, each at two depths
+
+
+def test_a_benchmark_tells_its_figures_though_its_keys_cannot_be_removed(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as broken:
+        broken.setattr(bench, "remove_keys", Mock(side_effect=UnavailableError("too few.")))
+        measured = kvctl("bench", "--keys", "2", "--time", "50ms", "-o", "json")
+    assert int(kvctl("bench", "--cleanup").text) == 2
+    assert (measured.code, json.loads(measured.stdout)["errors"]) == (3, 0)
+    assert "kvctl bench --cleanup" in measured.stderr
 
 
 def test_a_benchmark_removes_its_keys_and_an_interrupted_one_says_what_it_measured(

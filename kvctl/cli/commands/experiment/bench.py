@@ -90,6 +90,9 @@ def bench(
     if report.interrupted:
         run.out.note("interrupted: its keys are still there; kvctl bench --cleanup deletes them.")
         raise KeyboardInterrupt
+    if report.failure is not None:
+        run.out.note("its keys are still there; kvctl bench --cleanup deletes them.")
+        raise report.failure
     if report.removed:
         run.out.told(f"its {report.removed:,} keys are deleted.")
     return ExitCode.NO if report.errors else ExitCode.DONE
