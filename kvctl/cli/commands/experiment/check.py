@@ -37,7 +37,7 @@ from kvctl.experiments.check.guarantees import GUARANTEES
 from kvctl.experiments.check.run.checked_run import run_check
 from kvctl.experiments.check.run.directory import RunDirectory
 from kvctl.experiments.check.run.fault_schedule import FAULT_WORDS, fault_kinds
-from kvctl.experiments.check.run.plan import Plan
+from kvctl.experiments.check.run.plan import USUAL_NODES, Plan
 from kvctl.experiments.check.run.trial import Moment
 from kvctl.experiments.check.run.workloads import WORKLOADS, workload_named
 from kvctl.experiments.check.verdict import summary_lines
@@ -67,7 +67,7 @@ class NewRun(Struct, frozen=True):
         "(default: kill,partition; with -c or --target none).",
         among(FAULT_WORDS),
     ] = ()
-    nodes: Annotated[int, "-n", "--nodes", "Nodes of the cluster.", Between(1, 64)] = 5
+    nodes: Annotated[int, "-n", "--nodes", "Nodes of the cluster.", Between(1, 64)] = USUAL_NODES
     mode: Annotated[Mode | None, "Who may count toward R and W."] = None
     r: ReadQuorum = None
     w: WriteQuorum = None
@@ -142,7 +142,7 @@ def _planned(run: Invocation, new: NewRun, workload: str | None, demand: tuple[s
     if cluster is not None and target:
         raise InvalidRequestError("-c and --target exclude each other.")
     has_own = cluster is None and not target
-    if not has_own and (new.nodes, new.mode) != (NewRun().nodes, None):
+    if not has_own and (new.nodes, new.mode) != (USUAL_NODES, None):
         raise InvalidRequestError("--nodes and --mode are for a cluster of its own.")
     if cluster is not None and (new.r, new.w) != (None, None):
         raise InvalidRequestError(
@@ -183,11 +183,12 @@ def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCod
                 is_load_over=interrupt.ends_load,
             )
         # The verdict first: neither a full disk nor an interrupt can take it away then.
-        code = tell_verdict(run, checked.verdict)
+        code = tell_verdict(run, checked.verdict, plan.demand)
         if checked.directory is not None:
             checked.keep_history()
             path = quote(str(checked.directory.path))
-            commands = (f"kvctl check --replay {path}", plan.command)
+            on_cluster = f" -c {run.options.cluster}" if run.options.cluster else ""
+            commands = (f"kvctl check --replay {path}{on_cluster}", plan.command + on_cluster)
             directory, history = checked.directory, checked.history
             keep_files(run, directory, history, checked.verdict, str(plan), commands)
             if edn:
@@ -256,10 +257,11 @@ def _judge_recorded(
         assert file is not None
         workload = workload or DEFAULT_WORKLOAD
         title = f"{workload}, from {file.name}"
-        commands = [f"kvctl check {workload} --import {quote(str(file))}"]
+        demanded = f" --demand {','.join(demand)}" if demand else ""
+        commands = [f"kvctl check {workload} --import {quote(str(file))}{demanded}"]
     history = History.read(file)
     verdict = judge(history, workload_named(workload).model, promised=promised or None)
-    code = tell_verdict(run, verdict)
+    code = tell_verdict(run, verdict, demand)
     if out is not None:
         kept = RunDirectory(out)
         kept.make(None)
@@ -271,7 +273,7 @@ def _judge_recorded(
     return code
 
 
-def tell_verdict(run: Invocation, verdict: Verdict) -> ExitCode:
+def tell_verdict(run: Invocation, verdict: Verdict, demand: Sequence[str]) -> ExitCode:
     """Print it; returns the exit code that says the same."""
     document = verdict.to_json()
     columns: Columns = {
@@ -284,6 +286,9 @@ def tell_verdict(run: Invocation, verdict: Verdict) -> ExitCode:
     run.out.result(document, Table.of(document["guarantees"], columns))
     for line in summary_lines(verdict):
         run.out.note(line)
+    for name in demand:
+        if name not in verdict.promised:
+            run.out.warn(f"{name} was not checked: it does not apply to this workload.")
     return CODES[verdict.result]
 
 

@@ -70,17 +70,19 @@ class RunDirectory:
             self._write(self._plan_path, msgspec.json.format(msgspec.json.encode(shown)))
 
     def plan(self) -> Plan:
-        """The plan of its run. Raises `ConfigError` if the file is damaged."""
+        """The plan of its run. Raises `ConfigError` if the file is missing or damaged."""
+        hint = ""
+        if self.history_path.exists():
+            path = quote(str(self.history_path))
+            hint = f"kvctl check WORKLOAD --import {path} judges the history alone."
         try:
             return msgspec.json.decode(self._plan_path.read_bytes(), type=Plan)
         except OSError as error:
-            raise ConfigError(f"cannot read {self._plan_path}: {error.strerror}.") from error
+            why = f"cannot read {self._plan_path}: {error.strerror}."
+            raise ConfigError(why, hint=hint) from error
         except msgspec.DecodeError as error:
-            raise ConfigError(
-                f"{self._plan_path} is no plan of a run, or of another version of kvctl.",
-                hint=f"kvctl check WORKLOAD --import {quote(str(self.history_path))} judges the "
-                "history alone.",
-            ) from error
+            why = f"{self._plan_path} is no plan of a run, or of another version of kvctl."
+            raise ConfigError(why, hint=hint) from error
 
     def keep_verdict(self, verdict: Verdict) -> None:
         content = msgspec.json.format(msgspec.json.encode(verdict.to_json()))

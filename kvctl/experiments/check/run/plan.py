@@ -11,6 +11,8 @@ import msgspec
 from kvctl.experiments.check.run.fault_schedule import FaultKind
 from kvctl.experiments.check.targets.store_url import without_password
 
+USUAL_NODES = 5
+
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """`plan.json`."""
@@ -27,7 +29,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     own_keys: bool = False
     """Whether each client has a key of its own, which no other uses."""
     faults: tuple[FaultKind, ...] = ()
-    nodes: int = 5
+    nodes: int = USUAL_NODES
     r: int | None = None
     w: int | None = None
     mode: str | None = None
@@ -55,7 +57,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             "--rate": f"{self.rate_hz:g}" if self.rate_hz else None,
             "--own-keys": "" if self.own_keys else None,
             "--target": without_password(self.target) or None,
-            "--nodes": None if self.target else self.nodes,
+            "--nodes": None if self.nodes == USUAL_NODES else self.nodes,
             "-r": self.r,
             "-w": self.w,
             "--level": self.level,

@@ -50,6 +50,8 @@ def test_a_history_of_jepsen_is_judged_by_what_it_shows(kvctl: Command, tmp_path
     assert outcome.code == 1
     kept = json.loads((tmp_path / "kept" / "verdict.json").read_bytes())
     assert kept["why"].startswith("recency: process 1 read nothing after")
+    without_plan = kvctl("check", "--analyse", str(tmp_path / "kept"))
+    assert f"--import {tmp_path}/kept/history.jsonl" in without_plan.stderr
 
 
 def test_another_demand_leaves_what_a_run_is_measured_by(kvctl: Command, recorded: Path) -> None:
@@ -58,6 +60,13 @@ def test_another_demand_leaves_what_a_run_is_measured_by(kvctl: Command, recorde
     assert kvctl(*arguments, "--demand", "recency", "--edn").code == 1
     assert (recorded / "history.edn").exists()
     assert kvctl(*arguments).code == 0
+
+
+def test_a_demand_that_does_not_apply_is_named(kvctl: Command, recorded: Path) -> None:
+    outcome = kvctl("check", "--analyse", str(recorded), "--demand", "refusals,serializability")
+    assert outcome.code == 0
+    assert "serializability was not checked" in outcome.stderr
+    assert "refusals was not checked" not in outcome.stderr
 
 
 @pytest.mark.parametrize("damage", ['{"workload"', '{"workload":"set","seed":1,"new":2}', "[]"])
