@@ -2,7 +2,7 @@
 
 The nodes are the same detached processes as ever; only this command waits instead of returning, and
 stops them when it is told to end (ctrl-c, SIGTERM) or when it fails. If somebody else stops the
-cluster, it ends by itself.
+cluster, it ends by itself. A command that is refused has started nothing, and stops nothing.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from types import FrameType
 
-from kvctl.errors import ClusterNotFoundError
+from kvctl.errors import ClusterNotFoundError, ContradictionError, LockedError
+from kvctl_node.errors import ConfigError
 
 _LOOK_S = 0.5
 
@@ -26,6 +27,7 @@ def run_in_foreground(
     Raises `KeyboardInterrupt` when it was interrupted (exit code 130), and what `up` raises;
     returns only when the cluster was stopped from elsewhere.
     """
+    is_refused = False
     with ended_like_interrupts():
         try:
             up()
@@ -33,11 +35,15 @@ def run_in_foreground(
                 time.sleep(_LOOK_S)
         except ClusterNotFoundError:
             return  # stopped and purged from elsewhere
+        except (ContradictionError, ConfigError, LockedError):
+            is_refused = True
+            raise
         finally:
             # An impatient second ctrl-c does not leave half of it running.
             numbers = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
             with _signals(signal.SIG_IGN, *numbers), suppress(ClusterNotFoundError):
-                down()
+                if not is_refused:
+                    down()
 
 
 def ended_like_interrupts() -> AbstractContextManager[None]:
