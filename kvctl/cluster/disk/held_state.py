@@ -54,7 +54,11 @@ class HeldState:
         """What nodes said when they were last asked."""
 
     def save(self, config: ClusterConfig) -> None:
-        """Replace the configuration, durably, which may shut out earlier versions for good."""
+        """Replace the configuration, durably, which may shut out earlier versions for good.
+
+        Raises `ConfigError` if it makes no sense: no command could open the cluster with it.
+        """
+        config.validate()
         if self.directory.is_of_earlier_layout():
             self.caller.warn(
                 f"from now on, versions before {VERSION} cannot open the cluster "

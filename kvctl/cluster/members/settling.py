@@ -23,6 +23,7 @@ from kvctl.cluster.observe.ask_nodes import Snapshots
 from kvctl.cluster.observe.changes import newest_of
 from kvctl.cluster.observe.node_commands import ANSWER_TIMEOUT_S, NodeCommands
 from kvctl.cluster.processes.spawn import see_members_through
+from kvctl.cluster.settings.config_changes import with_quorum
 from kvctl.cluster_directory import REMOVED_FOLDER, make_private_directory
 from kvctl.errors import HomeError
 from kvctl_node.config import QuorumConfig
@@ -59,7 +60,7 @@ def _follow_quorum(held: HeldState, snapshots: Snapshots) -> None:
     if newest is None or (newest.quorum.n, newest.replicas) == (config.quorum.n, config.replicas):
         return
     quorum = QuorumConfig(**msgspec.structs.asdict(newest.quorum))
-    held.save(msgspec.structs.replace(config, quorum=quorum, replicas=newest.replicas))
+    held.save(msgspec.structs.replace(with_quorum(config, quorum), replicas=newest.replicas))
 
 
 def dispensable(names: tuple[str, ...], answers: Mapping[str, ChangesAnswer]) -> Iterator[str]:

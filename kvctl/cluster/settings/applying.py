@@ -43,7 +43,6 @@ def change_settings(held: HeldState, wanted: Mapping[str, Any]) -> QuorumChange:
             config = with_setting(config, name, value)
     quorum = changed_live(config.name, before.quorum, asdict(config.quorum))
     if config != before:
-        config.validate()
         held.save(config)
     at_start = [name for name in wanted if name in APPLIED_AT_START]
     confirmed: tuple[str, ...] = ()

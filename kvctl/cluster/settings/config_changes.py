@@ -20,7 +20,7 @@ from typing import Any, NamedTuple, get_type_hints
 import msgspec
 
 from kvctl.errors import ContradictionError
-from kvctl_node.config import AutoscaleConfig, ClusterConfig
+from kvctl_node.config import AutoscaleConfig, ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 
 APPLIED_AT_START = frozenset(
@@ -155,6 +155,17 @@ def with_setting(config: ClusterConfig, field: str, value: object) -> ClusterCon
         raise InvalidRequestError(f"{shown} must be {wanted_kind}{unit}, not {value!r}.") from error
     section = msgspec.structs.replace(section, **{name: value})
     return msgspec.structs.replace(config, **{section_name: section}) if section_name else section
+
+
+def with_quorum(config: ClusterConfig, quorum: QuorumConfig) -> ClusterConfig:
+    """The configuration with another N, R and W; settings that are too low for that N rise."""
+    least = {"limits.clock_entries": 2 * quorum.n + 4}
+    if config.autoscale.enabled:
+        least |= {"autoscale.min": quorum.n, "autoscale.max": quorum.n}
+    values = setting_values(config)
+    for field, value in least.items():
+        config = with_setting(config, field, max(value, values[field]))
+    return msgspec.structs.replace(config, quorum=quorum)
 
 
 def _changes(config: ClusterConfig, wanted: ClusterConfig) -> Iterator[Change]:

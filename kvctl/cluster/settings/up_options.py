@@ -23,9 +23,10 @@ from kvctl.cluster.settings.config_changes import (
     Change,
     fixed_changes,
     refuse_identity,
+    with_quorum,
 )
 from kvctl.errors import ContradictionError
-from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig, StorageConfig
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.config.data_centers import majority, usual_replicas
 from kvctl_node.errors import ConfigError
 
@@ -125,11 +126,8 @@ def _with_centers(options: UpOptions) -> ClusterConfig:
 
 def _usual_config(centers: Sequence[str], n: int) -> ClusterConfig:
     """One node for each entry of `centers`, and majorities of the N replicas."""
-    return ClusterConfig(
-        nodes=tuple(NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate(centers, 1)),
-        quorum=QuorumConfig(n=n, r=majority(n), w=majority(n)),
-        limits=LimitsConfig(clock_entries=max(LimitsConfig().clock_entries, 2 * n + 4)),
-    )
+    nodes = tuple(NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate(centers, 1))
+    return with_quorum(ClusterConfig(nodes), QuorumConfig(n=n, r=majority(n), w=majority(n)))
 
 
 def _small_cluster_sentence(count: int, quorum: QuorumConfig) -> str:

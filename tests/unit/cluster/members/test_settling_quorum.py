@@ -1,0 +1,50 @@
+"""The configuration follows the N of the nodes, and stays one that can be read."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.cluster.disk.held_state import HeldState
+from kvctl.cluster.members.settling import _follow_quorum
+from kvctl.cluster.settings.up_options import UpOptions, new_config
+from kvctl.cluster_directory import cluster_directory
+from kvctl_node.config import AutoscaleConfig, QuorumConfig
+from kvctl_node.errors import ConfigError
+
+
+def held_in(home: Path, options: UpOptions) -> HeldState:
+    directory = cluster_directory("shop", home)
+    directory.path.mkdir(parents=True)
+    directory.write_format()
+    return HeldState(directory, directory.save(new_config("shop", options)[0]))
+
+
+def follow(held: HeldState, n: int, **replicas: int) -> None:
+    snapshot: Any = SimpleNamespace(ring_epoch=4, quorum=QuorumConfig(n, 2, 2), replicas=replicas)
+    _follow_quorum(held, {"n1": snapshot})
+
+
+def test_autoscaling_keeps_as_many_servers_as_n_has_grown_to(tmp_path: Path) -> None:
+    held = held_in(tmp_path, UpOptions(nodes=3, replicas=2))
+    held.save(replace(held.config, autoscale=AutoscaleConfig(enabled=True, min=2, max=2)))
+    follow(held, 3)
+    assert held.directory.load().autoscale == AutoscaleConfig(enabled=True, min=3, max=3)
+
+
+def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) -> None:
+    centers = {"a": 3, "b": 3, "c": 3}
+    held = held_in(tmp_path, UpOptions(dc=centers, dc_replicas={**centers, "c": 2}))
+    follow(held, 9, **centers)
+    assert held.directory.load().limits.clock_entries == 22
+
+
+def test_a_configuration_that_would_be_refused_is_not_written(tmp_path: Path) -> None:
+    held = held_in(tmp_path, UpOptions(nodes=3))
+    with pytest.raises(ConfigError, match="N=3 replicas need"):
+        held.save(replace(held.config, nodes=held.config.nodes[:2]))
+    assert held.directory.load().names == ("n1", "n2", "n3")
