@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -270,9 +271,8 @@ class Cluster:
     ) -> tuple[str, ...]:
         """Stop nodes cleanly; they are gone on return. Returns those that ran."""
         with self._held() as held:
-            stopped, _ = single_nodes.stop_nodes(held, nodes, grace_s=grace_s)
-            deferral.undo_later(held, stopped, deferral.START, for_s)
-            return stopped
+            stop = partial(single_nodes.stop_nodes, held, nodes, grace_s=grace_s)
+            return deferral.for_a_time(held, lambda: stop()[0], deferral.START, for_s)
 
     def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:
         """Stop nodes cleanly and start them; on return they serve. Returns all of them.
@@ -296,16 +296,14 @@ class Cluster:
     def kill(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
         """SIGKILL nodes; they are gone on return, and `dead`. Returns those that ran."""
         with self._held() as held:
-            killed = single_nodes.kill_nodes(held, nodes)
-            deferral.undo_later(held, killed, deferral.START, for_s)
-            return killed
+            kill = partial(single_nodes.kill_nodes, held, nodes)
+            return deferral.for_a_time(held, kill, deferral.START, for_s)
 
     def pause(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
         """SIGSTOP nodes; they stand still on return. Returns those that did not before."""
         with self._held() as held:
-            paused = single_nodes.pause_nodes(held, nodes)
-            deferral.undo_later(held, paused, deferral.RESUME, for_s)
-            return paused
+            pause = partial(single_nodes.pause_nodes, held, nodes)
+            return deferral.for_a_time(held, pause, deferral.RESUME, for_s)
 
     def resume(self, *nodes: str) -> tuple[str, ...]:
         """SIGCONT nodes; they run on return. Returns those that were paused."""

@@ -12,7 +12,7 @@ process is killed, `doctor` finds what is overdue.
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable
 
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.disk.run_state import DeferredAction
@@ -34,10 +34,23 @@ def defer(held: HeldState, action: str, after_s: float) -> DeferredAction:
     return DeferredAction(nonce, action, due_ms)
 
 
-def undo_later(held: HeldState, names: Sequence[str], action: str, after_s: float | None) -> None:
-    """Defer the action that undoes what was done to these nodes; None: it is not undone."""
-    if after_s is not None and names:
-        held.remember_of(names, deferred=defer(held, action, after_s))
+def for_a_time(
+    held: HeldState, change: Callable[[], tuple[str, ...]], undo: str, for_s: float | None
+) -> tuple[str, ...]:
+    """Make a change to nodes, and defer the action that undoes it; None: it is not undone.
+
+    Returns the nodes that it changed. The others keep what was deferred for them.
+    """
+    before = held.run.nodes
+    changed = change()
+    if for_s is None:
+        return changed
+    for name, known in before.items():
+        if known.deferred is not None and name not in changed:
+            held.remember_of([name], deferred=known.deferred)
+    if changed:
+        held.remember_of(changed, deferred=defer(held, undo, for_s))
+    return changed
 
 
 def act(held: HeldState, action_id: str) -> bool:

@@ -139,6 +139,18 @@ def test_only_the_action_that_was_deferred_last_is_done(three_nodes: Cluster) ->
     end_processes(find_deferred(three_nodes.directory.path), grace_s=5)
 
 
+@pytest.mark.parametrize("verb", ["pause", "stop"])
+def test_a_node_that_is_away_for_a_time_returns_though_that_was_asked_for_twice(
+    three_nodes: Cluster, verb: str
+) -> None:
+    assert getattr(three_nodes, verb)("n2", for_s=600) == ("n2",)
+    assert getattr(three_nodes, verb)("n2", for_s=600) == ()
+    meant = Registry(three_nodes.home).read("local").node("n2").deferred
+    end_processes(find_deferred(three_nodes.directory.path), grace_s=5)
+    three_nodes.up()
+    assert meant is not None
+
+
 def test_a_node_that_hangs_is_unresponsive_and_delays_nobody(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
