@@ -129,12 +129,15 @@ def _refuse_paused(names: Sequence[str], processes: dict[str, ProcessIdentity]) 
 
 
 def stop_nodes(
-    held: HeldState, wanted: Sequence[str] = (), *, grace_s: float = GRACE_S
+    held: HeldState, wanted: Sequence[str] = (), *, grace_s: float = GRACE_S, then: str = STOPPED
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Stop the nodes cleanly. Returns (those that ran, those of them that had to be killed)."""
+    """Stop the nodes cleanly. Returns (those that ran, those of them that had to be killed).
+
+    `then`: what is wanted of them afterwards, for the next command if this one is interrupted.
+    """
     names = held.chosen(wanted)
     held.remember_snapshots(held.ask_running(names))
-    held.remember_wanted(names, STOPPED)
+    held.remember_wanted(names, then)
     processes = held.processes(names)
     stubborn = end_processes(list(processes.values()), grace_s=grace_s)
     held.remember_gone(names)
@@ -208,12 +211,13 @@ def wipe_nodes(
     """
     names = held.chosen(wanted)
     refuse_strangers(held.processes(one for one in held.config.names if one not in names))
-    should_run = [name for name in names if held.run.node(name).wanted == RUNNING]
-    ran, _ = stop_nodes(held, names)
+    running = held.processes(names)
+    again = [name for name in names if name in running or held.run.node(name).wanted == RUNNING]
+    if again:
+        stop_nodes(held, again, then=RUNNING)
     for name in names:
         _remember_past(held, name)
         _delete_data(held, name)
-    again = [name for name in names if name in ran or name in should_run]
     if again:
         start_nodes(held, again, timeout_s=timeout_s)
     return names

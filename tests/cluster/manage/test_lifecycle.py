@@ -6,6 +6,7 @@ import os
 import signal
 import time
 from collections.abc import Callable, Iterable
+from unittest import mock
 
 import msgspec
 import psutil
@@ -14,6 +15,7 @@ import pytest
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.disk.run_state import Registry
+from kvctl.cluster.lifecycle import single_nodes
 from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.processes.node_processes import ProcessIdentity, end_processes, find_deferred
 from kvctl.cluster.settings.up_options import UpOptions
@@ -183,6 +185,17 @@ def test_a_node_that_dies_just_when_it_is_started_is_started(
     assert three_nodes.start("n1", "n2") == ("n2",)
     assert states(three_nodes)["n2"] == "up"
     assert three_nodes.running_pids()["n2"] not in killed
+
+
+def test_a_wipe_that_was_interrupted_starts_the_node_when_it_is_repeated(
+    three_nodes: Cluster,
+) -> None:
+    interrupt = mock.patch.object(single_nodes, "_delete_data", side_effect=KeyboardInterrupt)
+    with interrupt, pytest.raises(KeyboardInterrupt):
+        three_nodes.wipe("n2")
+    three_nodes.wipe("n2")
+    assert states(three_nodes)["n2"] == "up"
+    three_nodes.wait("converged")
 
 
 def test_a_node_wiped_after_a_crash_and_a_lost_registry_still_gets_higher_numbers(
