@@ -38,11 +38,10 @@ def bring_up(
     began_s = time.monotonic()
     with _opened(directory, options, caller) as (held, is_new, announcements):
         resumed = single_nodes.resume_nodes(held, ())
-        started, lost_port = start_all(held, timeout_s=timeout_s)
-        expiry = held.run.expiry
-        if options.ttl_s is not None:
-            expiry = deferral.defer(held, deferral.DOWN, options.ttl_s)
-            held.remember_cluster(msgspec.structs.replace(held.run, expiry=expiry))
+        try:
+            started, lost_port = start_all(held, timeout_s=timeout_s)
+        finally:  # nodes that were not ready in time run all the same
+            expiry = deferral.keep_expiry(held, options.ttl_s)
         troubles = []
         for name in missing_beside(held):
             try:

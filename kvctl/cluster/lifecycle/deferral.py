@@ -14,9 +14,12 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.disk.run_state import DeferredAction
 from kvctl.cluster.lifecycle import single_nodes
+from kvctl.cluster.processes.node_processes import find_deferred
 from kvctl.cluster.processes.spawn import spawn_deferred
 
 START = "start"
@@ -51,6 +54,22 @@ def for_a_time(
     if changed:
         held.remember_of(changed, deferred=defer(held, undo, for_s))
     return changed
+
+
+def keep_expiry(held: HeldState, ttl_s: float | None) -> DeferredAction | None:
+    """Have the cluster stop itself after so long; None: when an earlier `up` said, if ever.
+
+    After a reboot no process waits for that moment. It gets a new one, unless the moment is past.
+    """
+    expiry = held.run.expiry
+    if ttl_s is None:
+        if expiry is None or expiry.id in {one.nonce for one in find_deferred(held.directory.path)}:
+            return expiry
+        left_s = expiry.due_ms / 1000 - time.time()
+        ttl_s = left_s if left_s > 0 else None
+    expiry = None if ttl_s is None else defer(held, DOWN, ttl_s)
+    held.remember_cluster(replace(held.run, expiry=expiry))
+    return expiry
 
 
 def act(held: HeldState, action_id: str) -> bool:

@@ -7,19 +7,22 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.disk.run_state import Registry
+from kvctl.cluster.disk.run_state import DeferredAction, Registry
 from kvctl.cluster.home import Home
-from kvctl.cluster.lifecycle import single_nodes
+from kvctl.cluster.lifecycle import bring_up, single_nodes
 from kvctl.cluster.processes.node_processes import find_deferred, find_nodes
 from kvctl.cluster.processes.ports import choose_ports
 from kvctl.cluster.settings.up_options import UpOptions
-from kvctl.errors import ClusterNotFoundError, PortTakenError
+from kvctl.errors import ClusterNotFoundError, PortTakenError, WaitTimeoutError
 from kvctl_node.config import NodeSpec
 
 Eventually = Callable[[Callable[[], object]], None]
@@ -69,6 +72,26 @@ def test_a_cluster_stops_and_removes_itself_when_its_time_is_over(
     directory = shop.directory
     eventually(lambda: not directory.path.exists())
     eventually(lambda: process_count(directory.path) == 0)
+
+
+def test_a_cluster_that_was_not_ready_in_time_still_stops_itself(shop: Cluster) -> None:
+    late = mock.patch.object(bring_up, "start_all", side_effect=WaitTimeoutError("not ready."))
+    with late, pytest.raises(WaitTimeoutError):
+        shop.up(UpOptions(nodes=1, ttl_s=600))
+    assert Home(shop.home).clusters()[0].expires_ms
+
+
+@pytest.mark.parametrize("left_s", [600, -1])
+def test_after_a_reboot_up_sees_to_an_end_that_is_ahead_and_forgets_one_that_is_past(
+    shop: Cluster, left_s: int
+) -> None:
+    shop.up(UpOptions(nodes=1), wait=False)
+    orphaned = DeferredAction("its process is gone", "down", round((time.time() + left_s) * 1000))
+    Registry(shop.home).update("shop", lambda run: replace(run, expiry=orphaned))
+    ends_in_s = shop.up(wait=False).ends_in_s
+    expiry = Registry(shop.home).read("shop").expiry
+    assert expiry != orphaned
+    assert ends_in_s == (pytest.approx(left_s, abs=120) if left_s > 0 else None)
 
 
 def test_a_port_that_a_person_chose_is_waited_for_by_name(shop: Cluster) -> None:
