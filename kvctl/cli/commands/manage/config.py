@@ -118,8 +118,8 @@ def get(
 
 
 def _full_name(name: str, values: dict[str, Any]) -> str:
-    for candidate in (name, name.lower(), f"quorum.{name.lower()}", f"storage.{name.lower()}"):
-        if candidate in values:
+    for section in ("", "quorum.", "storage.", "nodes."):
+        if (candidate := section + name.lower()) in values:
             return candidate
     raise _no_setting(name, list(values))
 

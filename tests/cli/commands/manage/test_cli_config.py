@@ -179,6 +179,7 @@ def test_a_promise_about_reads_may_leave_out_earlier_writes(
 def test_get_prints_single_settings(kvctl: Command) -> None:
     make_cluster()
     assert kvctl("config", "get", "R", "timing.gossip_interval_ms").text == "2\n1000\n"
+    assert kvctl("config", "get", "n1.capacity").text == "1.0\n"
     assert kvctl("config", "get", "w", "-o", "json").document == {"name": "quorum.w", "value": 2}
 
 
