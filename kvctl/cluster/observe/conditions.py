@@ -107,7 +107,8 @@ def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
         return missing_for_hints
     if matched := _SEEN.match(words):
         member, belief = matched.groups()
-        check_names(names, [member])
+        if belief != "left":  # who has left is among the names no more
+            check_names(names, [member])
         if belief not in BELIEFS:
             raise InvalidRequestError(
                 f"a node is never seen {belief!r}.", hint=f"it is one of {', '.join(BELIEFS)}."
