@@ -11,7 +11,7 @@ admitted to that one without a vote.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 
 from kvctl.cluster.disk.held_state import hold
 from kvctl.cluster.disk.locking import Caller
@@ -31,14 +31,15 @@ Answers = Mapping[str, ChangesAnswer]
 def admit_new_disks(directory: ClusterDirectory, caller: Caller) -> None:
     """Wait until every node knows of every new disk; have them admitted if no vote can."""
     with NodeCommands(directory, directory.load()) as nodes:
-        for _ in _while_no_vote_can(nodes):
+        if not _wait_for_vote(nodes):
             with hold(directory, caller):
                 _force(nodes, caller)
+            _wait_for_vote(nodes)  # until the others have heard of it
 
 
 def await_new_disks(nodes: NodeCommands) -> None:
     """The same for a plan, which changes nothing. Raises `UnavailableError` if no vote can."""
-    for _ in _while_no_vote_can(nodes):
+    if not _wait_for_vote(nodes):
         raise UnavailableError(
             "too many disks are new for a vote, and there is no plan before they are admitted.",
             hint="any change admits them; kvctl node set NODE --capacity C moves nothing if the "
@@ -46,25 +47,24 @@ def await_new_disks(nodes: NodeCommands) -> None:
         )
 
 
-def _while_no_vote_can(nodes: NodeCommands) -> Iterator[None]:
-    """Wait until every node knows of every new disk; yields whenever no vote can admit them.
+def _wait_for_vote(nodes: NodeCommands) -> bool:
+    """Wait until every node knows of every new disk; False if no vote can admit them.
 
     Ends at once if a node is silent. What is still amiss in the end, the nodes refuse.
     """
     for _ in looks(_ADMISSION_S, every_s=_ASK_PAUSE_S):
         answers = nodes.told(CHANGES)
-        if len(answers) < len(nodes.names):
-            return
-        if not any(new_disks(answers, one) for one in answers.values()):
-            return
+        if nodes.silent(answers) or not any(new_disks(answers, one) for one in answers.values()):
+            break
         if who_can_force(answers):
-            yield
+            return False
+    return True
 
 
 def _force(nodes: NodeCommands, caller: Caller) -> None:
     """Have one node admit them, unless another command was quicker; it tells the others."""
     answers = nodes.told(CHANGES)
-    if len(answers) == len(nodes.names) and (name := who_can_force(answers)):
+    if not nodes.silent(answers) and (name := who_can_force(answers)):
         disks = new_disks(answers, answers[name])
         request = LostRequest(names=(), force_from=answers[name].epoch, new_disks=disks)
         if nodes.ask_one(name, LOST, request).epoch > answers[name].epoch:  # not in kvctl 0.2.0
