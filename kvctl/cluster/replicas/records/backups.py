@@ -16,6 +16,7 @@ from __future__ import annotations
 import gzip
 import hashlib
 import os
+import secrets
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
@@ -85,17 +86,23 @@ def write_backup(
     began_s = time.monotonic()
     refuse_backup_in(directory)
     directory.mkdir(parents=True, exist_ok=True)
-    keys, siblings = _write_records(directory / RECORDS, client, r, on_key)
-    summary = Summary(
-        cluster=cluster,
-        made_at_s=int(time.time()),
-        keys=keys,
-        siblings=siblings,
-        sha256=_checksum(directory),
-    )
-    with (directory / SUMMARY).open("xb") as file:
-        file.write(msgspec.json.format(msgspec.json.encode(summary)) + b"\n")
-        _sync(file)
+    draft = directory / f"{RECORDS}.{secrets.token_hex(4)}"  # another backup may be under way
+    try:
+        keys, siblings = _write_records(draft, client, r, on_key)
+        summary = Summary(
+            cluster=cluster,
+            made_at_s=int(time.time()),
+            keys=keys,
+            siblings=siblings,
+            sha256=_checksum(draft),
+        )
+        refuse_backup_in(directory)
+        with (directory / SUMMARY).open("xb") as file:
+            draft.replace(directory / RECORDS)
+            file.write(msgspec.json.format(msgspec.json.encode(summary)) + b"\n")
+            _sync(file)
+    finally:
+        draft.unlink(missing_ok=True)
     size = (directory / RECORDS).stat().st_size
     seconds = round(time.monotonic() - began_s, 3)
     return BackupDocument(str(directory), keys, siblings, size, seconds)
@@ -107,7 +114,7 @@ def _write_records(
     """Write all keys; returns how many they are, and how many have siblings."""
     keys = siblings = 0
     with path.open("wb") as file:
-        with gzip.GzipFile(fileobj=file, mode="wb", compresslevel=_COMPRESSION, mtime=0) as packed:
+        with gzip.GzipFile(RECORDS, "wb", _COMPRESSION, file, mtime=0) as packed:
             for result in client.scan(r=r):
                 versions = [version.to_json() for version in result.siblings]
                 if versions:
@@ -125,8 +132,8 @@ def _sync(file: IO[bytes]) -> None:
     os.fsync(file.fileno())
 
 
-def _checksum(directory: Path) -> str:
-    with (directory / RECORDS).open("rb") as file:
+def _checksum(path: Path) -> str:
+    with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
@@ -134,7 +141,7 @@ def read_summary(directory: Path) -> Summary:
     """Raises `InvalidRequestError` unless the backup is there, and whole."""
     try:
         summary = msgspec.json.decode((directory / SUMMARY).read_bytes(), type=Summary)
-        digest = _checksum(directory)
+        digest = _checksum(directory / RECORDS)
     except FileNotFoundError as error:
         raise InvalidRequestError(f"there is no complete backup in {directory}.") from error
     except UNREADABLE as error:

@@ -1,0 +1,33 @@
+"""Backups beside other backups, and beside replicas that lag behind."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from unittest.mock import MagicMock, Mock
+
+import pytest
+
+from kvctl.cluster.replicas.records.backups import (
+    RECORDS,
+    SUMMARY,
+    read_summary,
+    write_backup,
+)
+from kvctl_node.errors import InvalidRequestError
+
+
+def client_with(*keys: str) -> MagicMock:
+    """A client whose scans find these keys."""
+    version = Mock(to_json=lambda: {"value": "v"})
+    found = [Mock(key=key.encode(), text=key, siblings=[version], context="seen") for key in keys]
+    return MagicMock(scan=lambda **_: iter(found))
+
+
+def test_of_two_backups_into_one_directory_the_first_to_end_stays_whole(tmp_path: Path) -> None:
+    def overtake() -> None:
+        write_backup(client_with("b", "c"), "shop", tmp_path, r=2)
+
+    with pytest.raises(InvalidRequestError, match="there is a backup"):
+        write_backup(client_with("a"), "shop", tmp_path, r=2, on_key=overtake)
+    assert read_summary(tmp_path).keys == 2
+    assert {path.name for path in tmp_path.iterdir()} == {RECORDS, SUMMARY}
