@@ -15,6 +15,7 @@ from kvctl.cluster.node_names import check_names
 from kvctl.cluster.observe.ask_nodes import looks
 from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.replicas.comparisons import Rows, compare, repair, repair_center
+from kvctl.cluster.replicas.records.loading import delete_found
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import ClusterUnreachableError
 from kvctl.output.documents.replication import HintsDocument
@@ -80,11 +81,7 @@ class Replicas:
         """Delete every key at all its owners, so that nothing comes back later."""
         with self._connected() as client:
             n = client.describe().quorum.n
-            found = list(client.scan(r=n))
-            with client.batch() as batch:
-                deletes = [batch.delete(one.key, context=one.context, w=n) for one in found]
-        for one in deletes:
-            one.answered()
+            delete_found(client, client.scan(r=n), w=n)
 
     # ------------------------------------------------------------------ comparisons
 

@@ -10,6 +10,7 @@ import pytest
 from kvctl.cluster.replicas.records.backups import (
     RECORDS,
     SUMMARY,
+    Restorer,
     read_summary,
     write_backup,
 )
@@ -31,3 +32,13 @@ def test_of_two_backups_into_one_directory_the_first_to_end_stays_whole(tmp_path
         write_backup(client_with("a"), "shop", tmp_path, r=2, on_key=overtake)
     assert read_summary(tmp_path).keys == 2
     assert {path.name for path in tmp_path.iterdir()} == {RECORDS, SUMMARY}
+
+
+def test_a_restore_deletes_the_versions_that_it_found_though_a_read_would_miss_them(
+    tmp_path: Path,
+) -> None:
+    write_backup(client_with(), "shop", tmp_path, r=2)
+    client = client_with("later")
+    assert Restorer(client, Mock()).restore(tmp_path, replace=True) == 1
+    delete = client.batch.return_value.__enter__.return_value.delete
+    assert delete.call_args.kwargs.get("context") == "seen"

@@ -27,7 +27,7 @@ from typing import IO, cast
 import msgspec
 
 from kvctl.client import Batch, Client, Pending
-from kvctl.cluster.replicas.records.loading import Fate, Loader, OnRefusal, delete_keys
+from kvctl.cluster.replicas.records.loading import Fate, Loader, OnRefusal, delete_found
 from kvctl.cluster.replicas.records.read_ahead import Line, together
 from kvctl.cluster.replicas.records.record_lines import kept_of, parse_kept, read_lines
 from kvctl.output.documents.data import BackupDocument
@@ -186,8 +186,8 @@ class Restorer(Loader):
             self.load(client, self._look_up(read_lines(cast("IO[bytes]", unpacked))), on_line)
         if not replace or self.refused or self.indeterminate:
             return 0
-        there = (one.key for one in client.scan(keys_only=True))
-        return delete_keys(client, [key for key in there if _digest(key) not in self._keys])
+        lacking = (one for one in client.scan() if _digest(one.key) not in self._keys)
+        return delete_found(client, lacking)
 
     def _look_up(self, lines: Iterable[Line]) -> Iterator[Line]:
         """The lines; what the cluster has of their keys is read before, for many at once."""

@@ -13,7 +13,7 @@ from kvctl.output.text.durations import format_duration
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
-    from kvctl.client import Batch, Client, Pending
+    from kvctl.client import Batch, Client, GetResult, Pending
     from kvctl.cluster.replicas.records.read_ahead import Line
 
 DOUBTS_MORE = 10
@@ -190,3 +190,16 @@ def delete_keys(client: Client, keys: list[bytes]) -> int:
     for one in deletes:
         one.answered()
     return len(keys)
+
+
+def delete_found(client: Client, found: Iterable[GetResult], *, w: int | None = None) -> int:
+    """Delete the versions that a scan found; of how many keys. Raises the first failure.
+
+    A scan asks all nodes. A delete by key asks a read quorum, which may not have them yet.
+    """
+    contexts = {one.key: one.context for one in found}
+    with client.batch() as batch:
+        deletes = [batch.delete(key, context=context, w=w) for key, context in contexts.items()]
+    for one in deletes:
+        one.answered()
+    return len(deletes)
