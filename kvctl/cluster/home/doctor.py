@@ -28,6 +28,7 @@ from kvctl.cluster.home.exposure import (
     shared_home_diagnoses,
 )
 from kvctl.cluster.lifecycle.beside import WORDS_BESIDE, missing_beside, start_beside
+from kvctl.cluster.lifecycle.deferral import RESUME
 from kvctl.cluster.lifecycle.single_nodes import resume_nodes, stop_nodes
 from kvctl.cluster.observe.facts import DoctorFinding
 from kvctl.cluster.processes.node_processes import (
@@ -326,7 +327,10 @@ def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
     for name, known in held.run.nodes.items():
         if known.deferred is None or known.deferred.due_ms >= late_ms:
             continue
-        if known.deferred.action == "resume":
+        if known.deferred.action != RESUME:
+            advice = f"kvctl -c {held.config.name} start {name}"
+            yield Diagnosis("overdue", name, f"{name} was to be started and was not.", advice)
+        elif name in processes:
             yield Diagnosis(
                 "overdue",
                 name,
@@ -334,9 +338,6 @@ def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
                 "resume it.",
                 partial(resume_nodes, held, [name]),
             )
-        else:
-            advice = f"kvctl -c {held.config.name} start {name}"
-            yield Diagnosis("overdue", name, f"{name} was to be started and was not.", advice)
 
 
 def _port_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:

@@ -195,3 +195,11 @@ def test_a_pause_that_nobody_lifted_is_lifted(
     )
     assert_mended(home, "overdue")
     assert state_of(run.identity) is ProcessState.RUNNING
+
+
+def test_a_node_that_died_in_its_pause_is_not_taken_for_paused(
+    home: Path, shop: ClusterDirectory
+) -> None:
+    run = NodeRun(wanted="running", deferred=DeferredAction("x", "resume", due_ms=1))
+    Registry(home).update("shop", lambda known: known.with_nodes({"n1": run}))
+    assert examine(home) == []
