@@ -122,6 +122,9 @@ def add(
             f"{names[0]!r} is not a node name.",
             hint=f"kvctl node add --count {names[0]} adds as many.",
         )
+    members = run.cluster().members
+    if not steps.plan and set(names) & set(members.config.names):
+        members.resume()  # a command that was killed may have left a server that is no member
     return _carry_out(
         run,
         lambda now: joining(now, names, count=count, capacity=capacity, zone=zone, dc=dc),

@@ -153,3 +153,13 @@ def test_who_interrupts_a_change_hears_that_it_goes_on_and_how_to_take_it_back(
     assert outcome.code == 130
     assert "interrupted; the change goes on. kvctl node changes --watch" in outcome.stderr
     assert "kvctl node cancel takes it back" in outcome.stderr
+
+
+def test_what_a_killed_command_left_is_tidied_up_before_its_name_is_refused(
+    begun: list[str | None], kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Members, "resume", resume := Mock())
+    assert kvctl("node", "add", "n5", "--plan").code == 2
+    assert not resume.called, "a plan changes nothing"
+    assert kvctl("node", "add", "n5").code == 2
+    assert resume.called
