@@ -198,8 +198,8 @@ def declare_lost(
                     break
     raise WaitTimeoutError(
         f"the nodes did not agree within {timeout_s:g} s that {', '.join(names)} is lost.",
-        hint="most of the members have to answer; kvctl status shows which do. With --force, those "
-        "that are left give up the others without a vote.",
+        hint="they go on trying, and agree as soon as most of the members answer; kvctl status "
+        "shows which do. With --force, those that are left give up the others without a vote.",
     )
 
 

@@ -203,6 +203,16 @@ def test_whoever_is_interrupted_while_the_nodes_decide_leaves_it_going(
     assert nodes.left_behind, "nobody would end n4"
 
 
+def test_who_waits_in_vain_to_give_members_up_hears_that_it_may_yet_happen(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(beginning, "stop_nodes", Mock())
+    nodes = Mock(names=NAMES[:3], told=lambda _: {"n1": answer("n1")})
+    with pytest.raises(WaitTimeoutError) as late:
+        beginning.declare_lost(Mock(), nodes, ["n2", "n3"], timeout_s=0)
+    assert "go on trying" in late.value.hint
+
+
 def test_a_node_that_learns_a_map_just_now_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(beginning, "_ASK_PAUSE_S", 0.0)
     hints = iter([ASK_AGAIN, ASK_AGAIN, "", "kvctl up"])
