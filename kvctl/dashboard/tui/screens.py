@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import ClassVar, TypeVar
 
+from textual.await_complete import AwaitComplete
 from textual.binding import Binding, BindingType
 from textual.containers import VerticalScroll
 from textual.geometry import Size
@@ -49,6 +50,10 @@ class Dialog(ModalScreen[Answer]):
     yields_to: ClassVar[frozenset[str]] = frozenset({"command", "filter"})
     """The application's actions that close it and open their field, because text follows these
     keys. Without that, the text would press keys here, and then on the page."""
+
+    def dismiss(self, result: Answer | None = None) -> AwaitComplete:
+        """Only the first answer counts: keys that come in a row may give a second one."""
+        return super().dismiss(result) if self.is_active else AwaitComplete()
 
     def renew(self) -> None:
         """The page behind it was painted."""

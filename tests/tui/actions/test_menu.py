@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+from textual.events import Key
+
 from kvctl.dashboard.tui.lookups import LogLine
 from kvctl.dashboard.tui.widgets.tables.fixed_table import FixedTable
 from kvctl.dashboard.view.picture.observation import KeyConflict, ProcessWord, VersionSeen
@@ -39,6 +42,18 @@ def test_enter_shows_what_can_be_done_and_a_letter_or_a_click_does_it() -> None:
         await dashboard.play(("enter f", ("push_hints", "n4"), "12 hints to push"))
 
     run_dashboard(scenario, *busy_cluster(), reader=reader)
+
+
+@pytest.mark.parametrize("key", ["enter", "escape", "slash"])
+def test_a_menu_closes_once_if_another_key_comes_with_enter(key: str) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("enter")
+        dashboard.app.post_message(Key("enter", None))
+        dashboard.app.post_message(Key(key, None))
+        await dashboard.settle()
+        assert len(dashboard.app.screen_stack) == 1
+
+    run_dashboard(scenario, *busy_cluster())
 
 
 def test_enter_shows_what_a_row_has_cut_and_who_only_watches_is_offered_only_what_looks() -> None:
