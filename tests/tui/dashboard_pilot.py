@@ -50,6 +50,8 @@ class FakeCluster:
         """The versions of every key."""
         self.faults = 1
         """How many are in force."""
+        self.left_alone: set[str] = set()
+        """The nodes that are already as a command wants them."""
         self.config = ClusterConfig(nodes=tuple(map(NodeSpec, NAMES)))
         self.members = self.replicas = self
 
@@ -62,6 +64,8 @@ class FakeCluster:
         assert not wait, "the screen waits for no node"
         self._answer()
         self.calls.append((command, *arguments, *([options] if options else [])))
+        if command in ("kill", "start", "stop", "pause", "resume", "restart"):
+            return tuple(name for name in arguments if name not in self.left_alone)
         answers = {"push_hints": SimpleNamespace(total=12), "heal": range(self.faults)}
         return answers.get(command, "f1")
 

@@ -105,6 +105,19 @@ def test_typed_commands_do_the_same() -> None:
     run_dashboard(scenario, *all_up())
 
 
+def test_only_nodes_that_a_command_changed_are_named_and_undone() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.cluster.left_alone = {"n1"}
+        await dashboard.play(
+            (":start n1", ("start", "n1"), "nothing to do."),
+            ("U", None, "there is nothing to undo."),
+            (":start n1 n2", ("start", "n1", "n2"), "n2 was started."),
+            ("U", ("kill", "n2"), "n2 was killed."),
+        )
+
+    run_dashboard(scenario, *all_up())
+
+
 def test_what_would_take_a_quorum_away_is_asked_first_and_cancel_has_the_focus() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.play(("K", ("kill", "n1"), "n1 was killed"))  # one of five may go

@@ -92,12 +92,14 @@ def _on_nodes(name: str, view: ClusterView, node: str, *more: str) -> Action:
     _, done, back, process = _ON_NODES[name]
 
     def perform(cluster: Cluster) -> ActionResult:
-        getattr(cluster, name)(*nodes, **({"wait": False} if name in STARTING else {}))
+        changed = getattr(cluster, name)(*nodes, **({"wait": False} if name in STARTING else {}))
+        if not changed:
+            return ActionResult("nothing to do.")
         return ActionResult(
-            f"{listed_names(nodes)} {'was' if len(nodes) == 1 else 'were'} {done}.",
-            _on_nodes(back, view, *nodes) if back else None,
+            f"{listed_names(changed)} {'was' if len(changed) == 1 else 'were'} {done}.",
+            _on_nodes(back, view, *changed) if back else None,
             final="" if back else "it runs as before",
-            processes=dict.fromkeys(nodes, process),
+            processes=dict.fromkeys(changed, process),
         )
 
     taken = frozenset[str]() if process is ProcessWord.RUNNING else frozenset(nodes)
