@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 
 import pytest
@@ -157,6 +158,22 @@ def test_logs_are_chosen_by_node_and_severity_and_searched() -> None:
         assert "nothing matches broke" in dashboard.text
 
     run_dashboard(scenario, *busy_cluster(), reader=reader)
+
+
+def test_logs_have_the_time_zone_of_the_timeline(monkeypatch: pytest.MonkeyPatch) -> None:
+    reader = FakeReader()
+    reader.lines = log_lines()
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("7")
+        await dashboard.look_up()
+        assert "15:30:01.000 n1" in dashboard.text
+
+    with monkeypatch.context() as patch:
+        patch.setenv("TZ", "IST-5:30")
+        time.tzset()
+        run_dashboard(scenario, *all_up(), reader=reader)
+    time.tzset()
 
 
 def test_the_bar_of_a_replay_marks_what_happened_and_a_click_jumps_there() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from datetime import datetime
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -18,11 +19,10 @@ from kvctl.dashboard.tui.widgets.key_names import Key
 from kvctl.dashboard.tui.widgets.tables.fixed_table import REST, Cell, Column, FixedTable, Row
 from kvctl.dashboard.tui.widgets.tables.sorted_table import TailTable
 from kvctl.dashboard.tui.widgets.wrapped_text import TextPane, WrappedText
+from kvctl.dashboard.view.drawing.space_time import clock_time
 from kvctl.dashboard.view.picture.state import ClusterView
 
 COLUMNS = (Column("TIME", 12), Column("NODE", 7), Column("LINE", 20, most=REST))
-_TIME = slice(11, 23)
-"""Hours to milliseconds in a timestamp."""
 _SEVERITIES = {"DEBUG": 0, "INFO": 0, "WARNING": 1, "ERROR": 2, "CRITICAL": 2}
 _STYLES = (PLAIN, WARN, BAD)
 """By severity."""
@@ -163,11 +163,19 @@ def _said(line: LogLine) -> str:
     return line.text[STAMP_LENGTH + 1 :] if is_stamped else line.text
 
 
+def _time_of(line: LogLine) -> str:
+    """As the timeline shows it; "" without a stamp. The file has it in UTC."""
+    try:
+        return clock_time(round(datetime.fromisoformat(line.at).timestamp() * 1000))
+    except ValueError:
+        return ""
+
+
 def _row(scene: Scene, line: LogLine, severity: int) -> Row:
     return Row(
         _key(line),
         (
-            Cell(line.at[_TIME], DIM),
+            Cell(_time_of(line), DIM),
             Cell(line.node, color_of_node(scene.places.get(line.node, 0))),
             Cell(_said(line), _STYLES[severity]),
         ),
