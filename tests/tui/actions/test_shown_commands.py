@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 from textual.widgets import Input
 
 from kvctl.cli.app import find
@@ -32,7 +33,7 @@ from kvctl.output.text.shell_words import words_of
 from kvctl_node.errors import InvalidRequestError
 from tests.tui.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.tui.pages.evil_text import KEYS
-from tests.unit.view.picture.cluster_story import all_up, view_after
+from tests.unit.view.picture.cluster_story import all_up, cluster_seen, view_after
 
 BASH = shutil.which("bash")
 VIEW = view_after(*all_up())
@@ -95,6 +96,24 @@ def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str 
         assert line.startswith(taken["command"]) and taken["cluster"] == cluster
         again = parse_command(shown, VIEW, ())
         assert isinstance(again, Action) and again.words == action.words
+
+
+@pytest.mark.parametrize(
+    ("line", "same"),
+    [
+        ("kill @b", "kill n2 n4"),
+        ("partition @a @b", "partition n1,n3,n5 n2,n4"),
+        ("isolate @b", "partition n2,n4"),
+        ("link n1>@b --drop", "link n1>n2 n1>n4 --drop"),
+    ],
+)
+def test_a_data_center_means_its_nodes_behind_the_colon_too(line: str, same: str) -> None:
+    seen = cluster_seen()
+    nodes = tuple(replace(one, dc="ab"[at % 2]) for at, one in enumerate(seen.nodes))
+    view = view_after(replace(seen, nodes=nodes))
+    one, other = (parse_command(text, view, ()) for text in (line, same))
+    assert isinstance(one, Action) and isinstance(other, Action)
+    assert (one.takes_nodes, one.takes_links) == (other.takes_nodes, other.takes_links)
 
 
 @given(words, words)

@@ -12,8 +12,8 @@ from functools import partial
 from inspect import signature
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kvctl.cluster.faults.fault_links import described_links, isolate_links, partition_links
-from kvctl.cluster.node_names import check_names
+from kvctl.cluster.faults.fault_links import LinksMeant
+from kvctl.cluster.node_names import check_names, nodes_meant
 from kvctl.cluster.settings.guarantees.quorums import changed_live
 from kvctl.dashboard.tui.actions.action import BRIEF_WIDTH, Action, ActionResult, brief_text
 from kvctl.dashboard.tui.actions.member_actions import change_members, wipe
@@ -25,7 +25,6 @@ from kvctl.output.text.counts import counted
 from kvctl.output.text.name_lists import split_list
 from kvctl.output.text.node_names import listed_names
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.protocol.link_fault import Link
 
 if TYPE_CHECKING:
     from kvctl.cluster.cluster import Cluster
@@ -69,8 +68,8 @@ def _names(view: ClusterView) -> Iterable[str]:
 
 
 def _nodes(view: ClusterView, words: Sequence[str]) -> list[str]:
-    """The validated node names; commas may separate them. Raises `InvalidRequestError`."""
-    names = split_list(words)
+    """The nodes that are meant, also with commas and `@b`. Raises `InvalidRequestError`."""
+    names = nodes_meant(view.centers, split_list(words))
     check_names(tuple(view.nodes), names)
     return names
 
@@ -125,10 +124,10 @@ def _wipe(view: ClusterView, node: str) -> Action:
 # ---------------------------------------------------------------- links
 
 
-def _cut(
-    view: ClusterView, command: str, words: Sequence[str], links: Iterable[Link], **options: bool
-) -> Action:
-    """What the command does with these words, which mean these links."""
+def _cut(command: str, view: ClusterView, *words: str, **options: bool) -> Action:
+    """What `partition`, `isolate` or `link` does with these words."""
+    groups = tuple(tuple(split_list([word])) for word in words)
+    links = LinksMeant(command, groups).among(tuple(view.nodes), view.centers)
 
     def perform(cluster: Cluster) -> ActionResult:
         fault_id = getattr(cluster, command)(*words, **options)
@@ -138,22 +137,15 @@ def _cut(
     return Action(shown, perform, takes_links=frozenset(links))
 
 
-def _partition(view: ClusterView, *groups: str) -> Action:
-    sides = [_nodes(view, [group]) for group in groups]
-    return _cut(view, "partition", groups, partition_links(tuple(view.nodes), sides)[0])
-
-
 def _isolate(view: ClusterView, node: str, *more: str) -> Action:
-    nodes = _nodes(view, (node, *more))
-    links = isolate_links(tuple(view.nodes), nodes, inward=True, outward=True)
-    return _cut(view, "isolate", nodes, links)
+    return _cut("isolate", view, *split_list((node, *more)))
 
 
 def _link(view: ClusterView, *words: str) -> Action:
     links = [word for word in words if word != "--drop"]
     if not links or "--drop" not in words:
         raise _misused("link")
-    return _cut(view, "link", links, described_links(tuple(view.nodes), links), drop=True)
+    return _cut("link", view, *links, drop=True)
 
 
 def _heal(_: ClusterView, fault_id: str = "") -> Action:
@@ -311,7 +303,7 @@ COMMANDS: dict[str, Command] = {
     ),
     "wipe": Command("wipe NODE", "destroy a node's disk", _wipe, _names),
     "partition": Command(
-        "partition n1,n2 n3,n4", "cut the links between groups", _partition, _names
+        "partition n1,n2 n3,n4", "cut the links between groups", partial(_cut, "partition"), _names
     ),
     "isolate": Command("isolate NODE...", "cut nodes off from all others", _isolate, _names),
     "link": Command("link 'n1>n2' --drop", "cut single links", _link, lambda view: ["--drop"]),

@@ -125,10 +125,6 @@ def _row(scene: Scene, key: str, queue: HintQueueView, trend: int) -> Row:
 
 def _condition_of(scene: Scene, target: str) -> Condition:
     """The condition of a node, or the common one of a data center's nodes (`@b`)."""
-    nodes = scene.view.nodes.items()
-    there = {
-        scene.conditions.get(name, Condition.UNKNOWN)
-        for name, node in nodes
-        if target in (name, f"@{node.declared.dc}")
-    }
+    names = scene.view.centers.get(target[1:], ()) if target.startswith("@") else [target]
+    there = {scene.conditions.get(name, Condition.UNKNOWN) for name in names}
     return there.pop() if len(there) == 1 else Condition.UNKNOWN

@@ -176,6 +176,15 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         """Whether every node has answered, or is known to be silent."""
         return bool(self.nodes) and all(one.process is not None for one in self.nodes.values())
 
+    @property
+    def centers(self) -> Mapping[str, list[str]]:
+        """The nodes of each data center; empty where the cluster names none."""
+        centers: dict[str, list[str]] = {}
+        for name, node in self.nodes.items():
+            if node.declared.dc:
+                centers.setdefault(node.declared.dc, []).append(name)
+        return centers
+
     @cached_property
     def beliefs(self) -> Mapping[str, Mapping[str, MemberBelief]]:
         """Observer → member: what the observer believes about the member."""
