@@ -27,7 +27,7 @@ class LabConnections:
         self, requests: Mapping[str, ClientAdmin], *, timeout_s: float, waits_for_start: bool
     ) -> dict[str, AdminDone | Failed]:
         """The answers of those that run."""
-        awake = self._awake
+        awake = self._cluster.awake()
         return {name: self._answer(name, one) for name, one in requests.items() if name in awake}
 
     def _answer(self, name: str, request: ClientAdmin) -> AdminDone | Failed:
@@ -38,16 +38,11 @@ class LabConnections:
 
     def ask_status(self, names: Iterable[str], *, timeout_s: float) -> dict[str, NodeSnapshot]:
         """What those that run say of themselves."""
-        awake = [name for name in names if name in self._awake]
+        awake = [name for name in names if name in self._cluster.awake()]
         return {name: self._cluster.node(name).snapshot(self._now_at(name)) for name in awake}
 
     def _now_at(self, name: str) -> Instant:
         return self._cluster.now_of(self._cluster.hosts[name])
-
-    @property
-    def _awake(self) -> list[str]:
-        hosts = self._cluster.hosts
-        return [name for name in self._cluster.running() if not hosts[name].paused]
 
 
 class LabNodes(NodeCommands):

@@ -29,7 +29,7 @@ from kvctl.output.text.durations import format_duration
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CANCEL, CHANGE, CHANGES, LOST, NoArguments
-from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutDone
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, PutDone
 from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.protocol.peer_frames import decode_peer_frame
 from kvctl_node.protocol.peer_messages import (
@@ -116,6 +116,15 @@ class SteppedCluster(WatchedCluster):
         together.append(request)
         if not waits:
             self.send(via, *self.waiting.pop(via))
+
+    def answer(self, request_id: int, seconds: float = 10.0) -> ClientReply:
+        """Wait for the answer to a step. Raises `StepError` if none comes."""
+        if not self.run_until(lambda: request_id in self.replies, seconds):
+            raise StepError(
+                "a node that this step asks does not answer: it stands still, or is slow.",
+                hint="resume NODE lets it go on, slow NODE makes it quick.",
+            )
+        return self.replies[request_id]
 
     def again(self, client: str) -> ClientPut | ClientGet | None:
         """The last request of a client, to be sent again; None if there was none.
@@ -379,7 +388,7 @@ class SteppedCluster(WatchedCluster):
 
     def _stays(self, wanted: WantedChange) -> str:
         """A running member that does not leave."""
-        for name in self.running():
+        for name in self.awake():
             if name in self.ring.members and name not in wanted.leaving:
                 return name
         raise InvalidRequestError("no member that stays is running.")

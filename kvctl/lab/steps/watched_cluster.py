@@ -121,6 +121,10 @@ class WatchedCluster(VirtualCluster):
         running = self.running()
         return self.node(running[0]).parts.quorum.config if running else self.config.quorum
 
+    def awake(self) -> list[str]:
+        """The nodes that run, and are not paused."""
+        return [name for name in self.running() if not self.hosts[name].paused]
+
     def _look_around(self) -> None:
         self.disturbed.append(bool(self.faults) or len(self.running()) < len(self.config.names))
         self.time.after(1.0, self._look_around)

@@ -169,6 +169,7 @@ def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> No
             ("put cart a", "settle", "damage n1 cart", "get cart --via n1 -r 3", "settle"),
             "n1 stores cart = a",
         ),
+        (("pause n1", "add n4 --plan"), "copies of partitions would move."),
         (("disk n1 full", "put cart a --via n1"), "n1 takes no writes"),
         (("disk n1 full", "disk n1 free", "put cart a --via n1"), "n1 stores cart = a"),
         (("put cart a --via n1", "get cart --via n3 --repair blocking", "settle"), "n3 stores"),
@@ -246,6 +247,7 @@ def test_a_later_step_that_is_not_possible_stays_the_next_one() -> None:
         ("add n1", "there is a node n1 already.", ""),
         ("remove n1 n2 n3", "no member that stays is running.", ""),
         ("crash n2\nremove n2", "n2 cannot be reached.", "--lost"),
+        ("pause n1\nhints hold", "does not answer: it stands still", "resume NODE"),
         ("crash n2\ncrash n3\nbench", "cannot write the keys to measure with", ""),
     ],
 )
