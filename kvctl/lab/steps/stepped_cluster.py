@@ -328,10 +328,10 @@ class SteppedCluster(WatchedCluster):
         ways = [f"{one}<>{other}" for one, other in sorted(links) if one < other]
         ways = [way for way in ways if tuple(reversed(way.split("<>"))) in links]
         ways += [f"{one}>{other}" for one, other in sorted(links) if (other, one) not in links]
-        self._cuts += 1
         what = {"loss": 1.0, "messages": kind} if kind else {"drop": True}
-        fault = LinkFault(id=f"f{self._cuts}", kind="link", links=tuple(sorted(links)), **what)
+        fault = LinkFault(id=f"f{self._cuts + 1}", kind="link", links=tuple(sorted(links)), **what)
         fault.validate()
+        self._cuts += 1
         self.faults.append(fault)
         told = f"every {kind} is lost on the links {listed(ways)}"
         self.note("", told if kind else f"the links {listed(ways)} are cut")

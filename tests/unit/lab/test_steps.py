@@ -269,10 +269,13 @@ def test_a_step_that_is_not_possible_changes_nothing() -> None:
         "wipe n1",
         "put cart a --as ann --context",
         "cut n1 n1",
+        "cut n1 n2 --kind letters",
     ):
         with pytest.raises(StoreError):
             run.take(step)
     assert document_of(run) == before
+    run.take("cut n1 n2")
+    assert [fault.id for fault in run.cluster.faults] == ["f1"], "as when the run is repeated"
 
 
 @pytest.mark.slow
