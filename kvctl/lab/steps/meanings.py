@@ -31,6 +31,8 @@ from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutKind, R
 CLIENT = "the client"
 """Who asks if nobody is named."""
 FILL_MAX = 10_000
+FILLED = ("k$n", "v")
+"""The key and the value of `fill`, unless they are named."""
 
 
 def write(cluster: SteppedCluster, words: Words) -> None:
@@ -267,7 +269,8 @@ def forget(cluster: SteppedCluster, words: Words) -> None:
 
 
 def fill(cluster: SteppedCluster, words: Words) -> None:
-    count, key, value = [*words.said, "k$n", "v"][:3] if len(words.said) < 3 else words.said
+    count, *given = words.said
+    key, value = [*given, *FILLED[len(given) :]]
     if not count.isdecimal() or not 0 < int(count) <= FILL_MAX:
         raise StepError(f"{count!r} is no number from 1 to {FILL_MAX}.")
     cluster.fill(int(count), key, value)

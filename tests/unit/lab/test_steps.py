@@ -170,6 +170,7 @@ def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> No
             "n1 stores cart = a",
         ),
         (("pause n1", "add n4 --plan"), "copies of partitions would move."),
+        (("fill 2 x$n", "get x1", "settle"), "answers the client: v, from"),
         (("disk n1 full", "put cart a --via n1"), "n1 takes no writes"),
         (("disk n1 full", "disk n1 free", "put cart a --via n1"), "n1 stores cart = a"),
         (("put cart a --via n1", "get cart --via n3 --repair blocking", "settle"), "n3 stores"),
