@@ -66,10 +66,12 @@ def read_settings(words: Iterable[str] = ()) -> Settings:
     for name, value in given.items():
         whole = f"quorum.{name}" if name in QUORUM else name
         section, _, field = whole.partition(".")
-        if field:
-            document.setdefault(section, {})[field] = value
-        else:
+        if not field:
             document[section] = value
+        elif isinstance(document.setdefault(section, {}), dict):
+            document[section][field] = value
+        else:
+            raise ConfigError(f"there is no setting {name}.")
     config = parse_config(msgspec.json.encode(document), toml=False, source="the cluster's line")
     return Settings(config, seed, words)
 

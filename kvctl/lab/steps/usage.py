@@ -15,6 +15,7 @@ from kvctl_node.config.data_centers import LEVELS, Level
 from kvctl_node.errors import InvalidRequestError
 
 MANY = 99
+DIGITS_MAX = 6
 
 
 class StepError(InvalidRequestError):
@@ -33,8 +34,8 @@ class Words(NamedTuple):
         text = self.options.get(option, "0")
         if text in LEVELS:
             return int(Level.parse(text))
-        if not text.isdecimal():
-            raise StepError(f"-{option} must be a number, not {text!r}.")
+        if not text.isdecimal() or len(text) > DIGITS_MAX:
+            raise StepError(f"-{option} must be a number below a million, not {text!r}.")
         return int(text)
 
 

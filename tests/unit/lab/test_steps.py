@@ -249,6 +249,8 @@ def test_a_later_step_that_is_not_possible_stays_the_next_one() -> None:
         ("remove n1 n2 n3", "no member that stays is running.", ""),
         ("crash n2\nremove n2", "n2 cannot be reached.", "--lost"),
         ("pause n1\nhints hold", "does not answer: it stands still", "resume NODE"),
+        ("cluster nodes.n1=2", "there is no setting nodes.n1.", ""),
+        (f"put cart a -w {2**64}", "-w must be a number below a million", ""),
         ("crash n2\ncrash n3\nbench", "cannot write the keys to measure with", ""),
     ],
 )
