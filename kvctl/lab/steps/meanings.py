@@ -62,6 +62,9 @@ def get(cluster: SteppedCluster, words: Words) -> None:
 
 def retry(cluster: SteppedCluster, words: Words) -> None:
     client = words.options.get("as", CLIENT)
+    if "via" in words.options:
+        cluster.started(words.options["via"])  # before any time passes
+    cluster.outwait_forwarder(client)
     request = cluster.again(client)
     if request is None:
         raise StepError(f"{client} has not asked for anything yet.", hint="put cart apples")

@@ -24,12 +24,12 @@ from kvctl.lab.steps.message_words import GOSSIP, listed, text_of
 from kvctl.lab.steps.usage import StepError
 from kvctl.lab.steps.watched_cluster import WatchedCluster
 from kvctl.lab.virtual_client import VirtualClient
-from kvctl.lab.virtual_hosts import DeathStep
+from kvctl.lab.virtual_hosts import WALL_START_MS, DeathStep
 from kvctl.output.text.durations import format_duration
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CANCEL, CHANGE, CHANGES, LOST, NoArguments
-from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, PutDone
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, PutDone, PutKind
 from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.protocol.peer_frames import decode_peer_frame
 from kvctl_node.protocol.peer_messages import (
@@ -125,6 +125,21 @@ class SteppedCluster(WatchedCluster):
                 hint="resume NODE lets it go on, slow NODE makes it quick.",
             )
         return self.replies[request_id]
+
+    def outwait_forwarder(self, client: str) -> None:
+        """If a node died that may have passed an overwrite on, wait until that has expired, as the
+        real client does: it could still arrive, and replace what is written next."""
+        asked = self.log.last_of(client)
+        if asked is None or asked.request.id in self.log.replies:
+            return
+        request, host = asked.request, self.hosts[asked.node]
+        is_overwrite = isinstance(request, ClientPut) and request.kind == PutKind.OVERWRITE
+        is_owner = host.name in self.ring.owners_of(self.ring.partition_of(request.key))
+        has_died = WALL_START_MS + host.ended_s * 1000 >= asked.at_ms
+        left_ms = request.deadline_ms + self.config.timing.clock_skew_ms - self.wall_ms
+        if is_overwrite and not is_owner and has_died and left_ms > 0:
+            self.note("", f"{client} waits until what {host.name} may have passed on has expired")
+            self.pass_time(left_ms / 1000)
 
     def again(self, client: str) -> ClientPut | ClientGet | None:
         """The last request of a client, to be sent again; None if there was none.

@@ -190,6 +190,16 @@ def test_what_other_clients_write_does_not_hide_a_retry() -> None:
     assert "answers ann: stored by" in run.take("settle").said
 
 
+def test_a_retry_waits_until_what_a_dead_node_passed_on_cannot_replace_a_later_write() -> None:
+    told = said(
+        *("put cart old --via n4", "crash n4", "retry --via n1", "drop all n1>"),
+        *("put cart new --via n2 --as ben", "deliver all n2>n3", "deliver n4>n3"),
+        settings="nodes=4 r=1 w=1",
+    )
+    assert "stores cart = old" not in told[-1]
+    assert told[2].startswith("the client waits until what n4 may have passed on has expired")
+
+
 def test_steps_back_that_were_prepared_repeat_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Run(None, ["where cart"] * 50)
     while run.prepare():  # as the dashboard does while nothing happens
