@@ -13,6 +13,7 @@ from functools import partial
 
 from msgspec.structs import asdict, replace
 
+from kvctl.cluster.members.new_disks import new_disks, who_can_force
 from kvctl.cluster.members.settling import dispensable
 from kvctl.cluster.members.wanted import WantedChange
 from kvctl.cluster.node_names import check_names
@@ -374,6 +375,7 @@ class SteppedCluster(WatchedCluster):
 
         Raises what the members refuse with.
         """
+        self._admit_new_disks()
         self.plan(wanted)
         self._before_change = self.config.nodes
         via = self._stays(wanted)
@@ -407,6 +409,21 @@ class SteppedCluster(WatchedCluster):
             if name in self.ring.members and name not in wanted.leaving:
                 return name
         raise InvalidRequestError("no member that stays is running.")
+
+    def _admit_new_disks(self) -> None:
+        """Admit new disks without a vote if they are too many for one, as `kvctl node` does."""
+        nodes = LabNodes(self)
+        answers = nodes.told(CHANGES)
+        if len(answers) < len(nodes.names) or not (via := who_can_force(answers)):
+            return
+        disks = new_disks(answers, answers[via])
+        self.note("", "too many disks are new for a vote, so they are admitted without one")
+        self.command(via, LOST, names=(), force_from=answers[via].epoch, new_disks=disks)
+
+        def is_known() -> bool:
+            return not any(new_disks(answers, one) for one in nodes.told(CHANGES).values())
+
+        self.run_until(is_known, AGREEING_S)
 
     def _give_up(self, via: str, names: Collection[str]) -> None:
         """Let the members agree that these disks never return."""

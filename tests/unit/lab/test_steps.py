@@ -104,6 +104,13 @@ def test_a_change_that_is_cancelled_leaves_the_nodes_as_they_were(change: str) -
     assert run.cluster.running() == ["n1", "n2", "n3", "n4"]
 
 
+@pytest.mark.parametrize("wiped", [("n1", "n2"), ("n1", "n2", "n3")])
+def test_members_can_change_after_most_disks_were_wiped(wiped: tuple[str, ...]) -> None:
+    steps = [f"{verb} {name}" for verb in ("crash", "wipe", "restart") for name in wiped]
+    run = Run(read_settings(["partitions=8"]), [*steps, "settle 3s", "add n4", "settle 3s"])
+    assert run.cluster.ring.partitions_of("n4")
+
+
 def test_a_node_with_more_capacity_owns_more() -> None:
     run = Run(read_settings(["nodes=4", "partitions=8"]), ["capacity n1=3", "settle 3s"])
     assert len(run.cluster.ring.partitions_of("n1")) == 8
