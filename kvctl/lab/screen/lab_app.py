@@ -147,19 +147,21 @@ class LabApp(KvctlApp):
         return super().check_action("command" if action == "type_step" else action, parameters)
 
     def do(self, action: Action, *, undoes: bool = False) -> None:
-        """Take the step that has the words of this command."""
-        self.action_step(self._step_of(action.words))
-
-    def _step_of(self, words: Sequence[str]) -> str:
-        match words:
+        """Take the step that has the words of this command, or lead to the nearest one."""
+        match action.words:
             case ("node", "add", *options):
-                center = options[options.index("--dc") :][:2] if "--dc" in options else []
-                return " ".join(("add", f"n{len(self.lab.cluster.hosts) + 1}", *center))
+                self.action_step(" ".join(("add", *options)).removesuffix(" --plan"))
             case ("node", "rm", name, *_):
-                return f"remove {name}"
-            case ("config", "set", *pairs):
-                return " ".join(("set", *pairs))
-        return " ".join(quoted(word) for word in words if word != "--drop")
+                self.action_step(f"remove {name}")
+            case ("repair", name):
+                self.action_type_step(f"repair {name} ")
+            case ("handoff", *_):
+                self.notify_line("nodes push their hints when time passes.", DIM, ":time")
+            case () | ("resolve", *_):
+                hint = ":put KEY VALUE replaces all that it can read"
+                self.notify_line("here a client settles siblings.", DIM, hint)
+            case words:
+                self.action_step(" ".join(quoted(word) for word in words if word != "--drop"))
 
     # ------------------------------------------------------------ typed lines
 
@@ -182,7 +184,7 @@ class LabApp(KvctlApp):
         elif text in ("quit", "q"):
             self.exit()
         elif text:
-            self.action_step(text)
+            self.action_step(text.removeprefix("config "))  # the key c types `config set`
 
     def _save(self, place: str) -> None:
         if not place:

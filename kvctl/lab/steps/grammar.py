@@ -157,7 +157,7 @@ STEPS: Final[dict[str, StepKind]] = {
             "A client writes and reads all the time, and checks every answer.",
             meanings.bench,
         ),
-        StepKind("add NODE... [--dc DC] [--plan]", "New nodes join.", meanings.add),
+        StepKind("add [NODE]... [--dc DC] [--plan]", "New nodes join.", meanings.add),
         StepKind(
             "remove NODE... [--lost] [--plan]",
             "Nodes hand over what they have, and leave.",
@@ -177,5 +177,12 @@ STEPS: Final[dict[str, StepKind]] = {
     )
 }
 """All steps, by their first word."""
-ALIASES: Final = {"kill": "crash", "start": "restart", "partition": "cut", "delete": "del"}
+ALIASES: Final = {
+    "kill": "crash",
+    "stop": "crash",
+    "start": "restart",
+    "partition": "cut",
+    "link": "cut",
+    "delete": "del",
+}
 """Names of the same on the command line."""

@@ -302,7 +302,7 @@ def scan(cluster: SteppedCluster, words: Words) -> None:
 
 def add(cluster: SteppedCluster, words: Words) -> None:
     names, center = words.said, words.options.get("dc", "")
-    _change(cluster, words, joining(cluster.config, names, count=len(names), dc=center))
+    _change(cluster, words, joining(cluster.config, names, dc=center))
 
 
 def remove(cluster: SteppedCluster, words: Words) -> None:

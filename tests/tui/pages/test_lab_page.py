@@ -55,6 +55,26 @@ def test_keys_are_steps_on_every_page_and_can_be_taken_back() -> None:
     in_lab(scenario)
 
 
+def test_keys_of_the_other_pages_take_a_step_or_lead_to_one() -> None:
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        for line in ("put a 1 --blind --via n1", "put a 2 --blind --via n2", "settle"):
+            lab.app.run_command(line)
+        await lab.press("3")
+        await lab.look_up()
+        await lab.press("t")
+        assert "here a client settles siblings" in lab.notice
+        await lab.press("5", "R")
+        await lab.type("n2")
+        await lab.press("1", "c", "enter", "A")
+        lab.app.act("link", "n1>n2", "--drop")
+        await lab.press("enter", "S")
+        steps = ["repair n1 n2", "set r=2 w=2 mode=sloppy", "add", "link n1>n2", "stop n1"]
+        assert run.lines[3:] == steps
+        assert "n4" in run.cluster.running(), "the first name that is free"
+
+    in_lab(scenario)
+
+
 def test_a_key_that_is_held_repeats_the_run_once_for_all_steps_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
