@@ -20,7 +20,7 @@ from kvctl.lab.shell.shell import LabShell
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.settings import read_settings
 from kvctl.output.text.command_lines import wants_json
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import ConfigError, InvalidRequestError
 
 PAUSE = "settle 500ms"
 """What happens before a command is repeated."""
@@ -33,6 +33,11 @@ def run_of(scenario: Scenario) -> Run:
     """A run on the cluster that a scenario wants, before its first step. Raises `ConfigError`."""
     wanted, usual = (msgspec.to_builtins(one) for one in (scenario.cluster, ScenarioCluster()))
     centers = scenario.cluster.dc
+    if any(len(name) > 1 for name in centers):
+        raise ConfigError(
+            "in the lab, the name of a data center is one letter.",
+            hint="without --lab it is played on real nodes.",
+        )
     words = [f"dc={''.join(name * count for name, count in centers.items())}"]
     if not centers:
         words = [f"nodes={wanted['nodes']}"]

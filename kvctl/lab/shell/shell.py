@@ -71,8 +71,8 @@ class LabShell:
             "conflicts": ("conflicts KEY", self._conflicts),
             "where": ("where KEY", self._where),
             "load": ("load -", lambda _: Outcome()),
-            "kill": ("kill NODE...", lambda words: self._each("crash", words)),
-            "stop": ("stop NODE...", lambda words: self._each("crash", words)),
+            "kill": ("kill NODE...", self._kill),
+            "stop": ("stop NODE...", self._kill),
             "start": ("start [NODE]... [--all]", self._start),
             "wipe": ("wipe NODE", self._wipe),
             "gossip": ("gossip", self._gossip),
@@ -155,9 +155,10 @@ class LabShell:
 
     def _resolve(self, words: Words) -> Outcome:
         [key] = words.said
+        if "value" not in words.options:
+            raise InvalidRequestError("the lab resolves only to a value.", hint="say --value.")
         seen = self._read(key, {})
-        value = words.options.get("value", "")
-        return self._put(Words([key, value], {"context": seen.context}))
+        return self._put(Words([key, words.options["value"]], {"context": seen.context}))
 
     def _ask(self, verb: str, said: Sequence[str], options: dict[str, str]) -> ClientReply:
         """Take the step of a request, and let time pass until it is answered."""
@@ -182,8 +183,8 @@ class LabShell:
             options["r" if verb == "get" else "w"] = options.pop("level")
         center = options.pop("dc", "")
         if center:
-            names = nodes_meant(nodes_by_center(self.run.cluster.config), [f"@{center}"])
-            options["via"] = next(name for name in names if name in self.run.cluster.running())
+            names, running = self._named([f"@{center}"]), self.run.cluster.running()
+            options["via"] = next((name for name in names if name in running), names[0])
         return options
 
     def _who_got(self, key: str, token: str) -> str:
@@ -231,22 +232,35 @@ class LabShell:
 
     # ------------------------------------------------------------ nodes
 
-    def _each(self, verb: str, words: Words) -> Outcome:
-        for name in split_list(words.said):
-            self._step(verb, name)
+    def _named(self, words: Iterable[str]) -> list[str]:
+        """The nodes that are meant, also with commas and `@b`."""
+        cluster = self.run.cluster
+        names = nodes_meant(nodes_by_center(cluster.config), split_list(words))
+        return [cluster.existing(name) for name in names]
+
+    def _kill(self, words: Words) -> Outcome:
+        for name in self._named(words.said):
+            if name in self.run.cluster.running():
+                self._step("crash", name)
         return Outcome()
 
     def _start(self, words: Words) -> Outcome:
+        """While other nodes stay down, the cluster is never ready."""
         cluster = self.run.cluster
-        for name in split_list(words.said) or cluster.config.names:
-            if cluster.hosts[name].node is None:
+        for name in self._named(words.said) or cluster.config.names:
+            if name not in cluster.running():
                 self._step("restart", name)
+        if len(cluster.running()) < len(cluster.config.names):
+            self._step("settle", "500ms")
+            return Outcome()
         return self._wait(Words(["ready"], {}))
 
     def _wipe(self, words: Words) -> Outcome:
-        for verb in ("crash", "wipe", "restart"):
-            self._step(verb, words.said[0])
-        return self._wait(Words(["ready"], {}))
+        [name] = words.said
+        has_run = name in self.run.cluster.running()
+        self._kill(words)
+        self._step("wipe", name)
+        return self._start(words) if has_run else Outcome()
 
     def _wait(self, words: Words) -> Outcome:
         """Let everything flow until the condition holds."""
