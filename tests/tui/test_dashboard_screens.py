@@ -7,6 +7,7 @@ import time
 import pytest
 from msgspec.structs import replace
 
+from kvctl.dashboard.tui.pages.overview import operation_rows
 from kvctl.dashboard.tui.pages.parts.node_rows import gossip_rows
 from kvctl.dashboard.tui.scene import Scene
 from kvctl.dashboard.tui.widgets.lines.header_line import header_text
@@ -29,6 +30,7 @@ from tests.unit.view.picture.cluster_story import (
     beliefs,
     cluster_seen,
     cut_fault,
+    put_seen,
     silent,
     view_after,
 )
@@ -148,3 +150,9 @@ def test_the_header_says_what_is_known_and_which_ranges_cannot_be_written() -> N
         scene = Scene(view_after(*told), now_ms=NOW_MS + 5000, kind=FeedKind.LIVE)
         assert words in header_text(scene, 160).plain
     assert gossip_rows(scene, 9)[0].cells[2].text == "●U 7.4s", "ages grow"
+
+
+def test_the_time_of_a_slow_operation_fits_its_column() -> None:
+    view = view_after(replace(put_seen("cart", NOW_MS), took_ms=1022.3))
+    [row] = operation_rows(Scene(view, NOW_MS, FeedKind.LIVE))
+    assert row.cells[-1].text == "1.0s"

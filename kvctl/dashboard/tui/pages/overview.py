@@ -24,6 +24,7 @@ from kvctl.dashboard.tui.pages.parts.node_rows import (
     full_name,
     gossip_columns,
     gossip_rows,
+    milliseconds_text,
     node_rows,
 )
 from kvctl.dashboard.tui.scene import Scene
@@ -92,7 +93,7 @@ def operation_rows(scene: Scene) -> list[Row]:
                     Cell(replicas_text(operation)),
                     Cell(stand_ins, WARN),
                     Cell(operation.outcome, _OUTCOME_STYLES.get(operation.outcome, BAD)),
-                    Cell(f"{operation.took_ms:.1f}ms"),
+                    Cell(milliseconds_text(operation.took_ms)),
                 ),
             )
         )
