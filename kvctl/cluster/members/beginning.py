@@ -29,6 +29,7 @@ from kvctl.cluster.observe.changes import newest_of
 from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.processes.node_processes import ProcessState, state_of
 from kvctl.cluster.processes.readiness import start_failure
+from kvctl.cluster.settings.config_changes import with_capacities
 from kvctl.errors import (
     ClusterUnreachableError,
     ContradictionError,
@@ -36,7 +37,7 @@ from kvctl.errors import (
     WaitTimeoutError,
 )
 from kvctl.output.text.node_names import natural_order
-from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
     ASK_AGAIN,
@@ -126,7 +127,8 @@ def begin_change(
         is_asked = False
         try:
             disks = start_new_servers(held, wanted.joining, timeout_s=timeout_s) if names else {}
-            held.save(_as_wanted(held.config, wanted))
+            weighed = with_capacities(held.config, wanted.capacities)
+            held.save(msgspec.structs.replace(weighed, members_changed=True))
             listed = [held.config.node(name) for name in names]
             request = wanted.request(listed, disks)
             if names:
@@ -164,15 +166,6 @@ def _introduce(held: HeldState, nodes: NodeCommands, request: ChangeRequest) -> 
             )
             if are_linked and not any(answer.in_doubt for answer in answers.values()):
                 return
-
-
-def _as_wanted(config: ClusterConfig, wanted: WantedChange) -> ClusterConfig:
-    """The configuration with other capacities, and with the nodes' own map to be believed."""
-    specs = tuple(
-        msgspec.structs.replace(spec, capacity=wanted.capacities.get(spec.name, spec.capacity))
-        for spec in config.nodes
-    )
-    return msgspec.structs.replace(config, nodes=specs, members_changed=True)
 
 
 def _end_for_good(held: HeldState, names: Sequence[str]) -> None:

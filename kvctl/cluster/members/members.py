@@ -201,8 +201,7 @@ class Members:
             else:
                 raise _still_moving(timeout_s)
         self.see_through(timeout_s=timeout_s)
-        names = set(self.config.names)
-        if not names.issuperset(one.name for one in wanted.joining) or names & set(wanted.leaving):
+        if not wanted.is_done_in(self.config):
             raise TakenBackError(
                 "the change was taken back, and the members are as before.",
                 hint="kvctl events --kind change_taken_back shows why.",

@@ -23,7 +23,7 @@ from kvctl.cluster.observe.ask_nodes import Snapshots
 from kvctl.cluster.observe.changes import newest_of
 from kvctl.cluster.observe.node_commands import ANSWER_TIMEOUT_S, NodeCommands
 from kvctl.cluster.processes.spawn import see_members_through
-from kvctl.cluster.settings.config_changes import with_quorum
+from kvctl.cluster.settings.config_changes import with_capacities, with_quorum
 from kvctl.cluster_directory import REMOVED_FOLDER, make_private_directory
 from kvctl.errors import HomeError
 from kvctl_node.config import QuorumConfig
@@ -36,6 +36,7 @@ def settle(held: HeldState) -> None:
         answers = nodes.told(CHANGES)
         snapshots = nodes.connections.ask_status(answers, timeout_s=ANSWER_TIMEOUT_S)
     _follow_quorum(held, snapshots)
+    _follow_capacities(held, newest_of(answers))
     for name in dispensable(held.config.names, answers):
         has_handed_over = name in answers and not held.run.node(name).given_up
         discard_node(held, name, is_empty=has_handed_over)
@@ -61,6 +62,14 @@ def _follow_quorum(held: HeldState, snapshots: Snapshots) -> None:
         return
     quorum = QuorumConfig(**msgspec.structs.asdict(newest.quorum))
     held.save(msgspec.structs.replace(with_quorum(config, quorum), replicas=newest.replicas))
+
+
+def _follow_capacities(held: HeldState, newest: ChangesAnswer | None) -> None:
+    """Write down the capacities that the nodes go by: a change of them may have been taken back."""
+    if newest is not None and newest.epoch and not newest.pending:
+        config = with_capacities(held.config, newest.capacities)
+        if config != held.config:
+            held.save(config)
 
 
 def dispensable(names: tuple[str, ...], answers: Mapping[str, ChangesAnswer]) -> Iterator[str]:

@@ -34,6 +34,15 @@ class WantedChange:
         """Those who are given up."""
         return self.leaving if self.gives_up else ()
 
+    def is_done_in(self, config: ClusterConfig) -> bool:
+        """Whether the cluster is as was asked for."""
+        capacities = {spec.name: spec.capacity for spec in config.nodes}
+        return (
+            all(one.name in capacities for one in self.joining)
+            and capacities.keys().isdisjoint(self.leaving)
+            and self.capacities.items() <= capacities.items()
+        )
+
     def request(
         self,
         joining: Iterable[NodeSpec] | None = None,

@@ -14,7 +14,7 @@ A port of 0 in the file leaves the choice to kvctl, and "" as the cluster's name
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, get_type_hints
 
 import msgspec
@@ -166,6 +166,15 @@ def with_quorum(config: ClusterConfig, quorum: QuorumConfig) -> ClusterConfig:
     for field, value in least.items():
         config = with_setting(config, field, max(value, values[field]))
     return msgspec.structs.replace(config, quorum=quorum)
+
+
+def with_capacities(config: ClusterConfig, capacities: Mapping[str, float]) -> ClusterConfig:
+    """The configuration in which the named nodes have these capacities."""
+    specs = tuple(
+        msgspec.structs.replace(spec, capacity=capacities.get(spec.name, spec.capacity))
+        for spec in config.nodes
+    )
+    return msgspec.structs.replace(config, nodes=specs)
 
 
 def _changes(config: ClusterConfig, wanted: ClusterConfig) -> Iterator[Change]:

@@ -315,6 +315,8 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """Which partitions `gaining` counts."""
     arrived: int = 0
     """Keys that it holds in these."""
+    capacities: dict[str, float] = {}
+    """Member → its capacity. A change sets it with its last step."""
 
 
 class NewMember(msgspec.Struct, frozen=True, kw_only=True):

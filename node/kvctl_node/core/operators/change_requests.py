@@ -87,6 +87,7 @@ class ChangeRequests(msgspec.Struct, frozen=True):
             may_stop=agreement.may_stop(),
             lacking=tuple(sorted(gaining)),
             arrived=self.replica.merkle.undeleted_in(gaining),
+            capacities={one.name: one.capacity for one in newest.members},
         )
 
     def _held(self) -> tuple[int, int]:

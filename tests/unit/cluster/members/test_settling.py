@@ -1,4 +1,4 @@
-"""The configuration follows the N of the nodes, and stays one that can be read."""
+"""The configuration follows the N and the capacities of the nodes, and can always be read."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.cluster.disk.held_state import HeldState
-from kvctl.cluster.members.settling import _follow_quorum
+from kvctl.cluster.members.settling import _follow_capacities, _follow_quorum
+from kvctl.cluster.members.wanted import reweighing
+from kvctl.cluster.settings.config_changes import with_capacities
 from kvctl.cluster.settings.up_options import UpOptions, new_config
 from kvctl.cluster_directory import cluster_directory
 from kvctl_node.config import AutoscaleConfig, QuorumConfig
@@ -41,6 +43,22 @@ def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) ->
     held = held_in(tmp_path, UpOptions(dc=centers, dc_replicas={**centers, "c": 2}))
     follow(held, 9, **centers)
     assert held.directory.load().limits.clock_entries == 22
+
+
+@pytest.mark.parametrize(
+    ("epoch", "pending", "capacity", "is_done"),
+    [(5, False, 1.0, False), (5, False, 0.3, True), (4, True, 1.0, True), (0, False, 1.0, True)],
+    ids=["taken back", "through", "under way", "a guess"],
+)
+def test_a_capacity_stays_written_down_unless_its_change_was_taken_back(
+    tmp_path: Path, epoch: int, pending: bool, capacity: float, is_done: bool
+) -> None:
+    held = held_in(tmp_path, UpOptions(nodes=3))
+    wanted = reweighing(held.config, {"n1": 0.3})
+    held.save(with_capacities(held.config, wanted.capacities))
+    newest: Any = SimpleNamespace(epoch=epoch, pending=pending, capacities={"n1": capacity})
+    _follow_capacities(held, newest)
+    assert wanted.is_done_in(held.directory.load()) == is_done
 
 
 def test_a_configuration_that_would_be_refused_is_not_written(tmp_path: Path) -> None:
