@@ -20,7 +20,6 @@ from typing import Any
 import msgspec
 
 from kvctl.client.client import DEFAULT_TIMEOUT_S, Client
-from kvctl.cluster.replicas.records.loading import delete_keys
 from kvctl.cluster_directory import choose_cluster
 from kvctl.experiments.bench.histogram import LatencyHistogram
 from kvctl.experiments.bench.worker import WorkerOrder, measure_together
@@ -39,7 +38,12 @@ from kvctl_node.runtime.open_files import allow_open_files
 def remove_keys(client: Client, run: int | None = None) -> int:
     """Delete the keys of a run, None: of all; returns how many. Raises the first failure."""
     prefix = KEY_PREFIX if run is None else f"{KEY_PREFIX}{run:x}/"
-    return delete_keys(client, [result.key for result in client.scan(prefix, keys_only=True)])
+    keys = [result.key for result in client.scan(prefix, keys_only=True)]
+    with client.batch() as batch:
+        deletes = [batch.delete(key) for key in keys]
+    for one in deletes:
+        one.answered()
+    return len(keys)
 
 
 _FILES_PER_CLIENT = 6

@@ -183,15 +183,6 @@ class Loader:
         return ", ".join(parts) + "."
 
 
-def delete_keys(client: Client, keys: list[bytes]) -> int:
-    """Delete these keys; how many. Raises the first failure."""
-    with client.batch() as batch:
-        deletes = [batch.delete(key) for key in keys]
-    for one in deletes:
-        one.answered()
-    return len(keys)
-
-
 def delete_found(client: Client, found: Iterable[GetResult], *, w: int | None = None) -> int:
     """Delete the versions that a scan found; of how many keys. Raises the first failure.
 
