@@ -2,7 +2,7 @@
 
 The nodes are the same detached processes as ever; only this command waits instead of returning, and
 stops them when it is told to end (ctrl-c, SIGTERM) or when it fails. If somebody else stops the
-cluster, it ends by itself. A command that is refused has started nothing, and stops nothing.
+cluster, it ends by itself. A command that fails stops only a cluster that it has made or started.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from types import FrameType
 
-from kvctl.errors import ClusterNotFoundError, ContradictionError, LockedError
-from kvctl_node.errors import ConfigError
+from kvctl.errors import ClusterNotFoundError
+from kvctl_node.errors import StoreError
 
 _LOOK_S = 0.5
 
@@ -27,7 +27,7 @@ def run_in_foreground(
     Raises `KeyboardInterrupt` when it was interrupted (exit code 130), and what `up` raises;
     returns only when the cluster was stopped from elsewhere.
     """
-    is_refused = False
+    before, is_as_before = _state(is_up), False
     with ended_like_interrupts():
         try:
             up()
@@ -35,15 +35,23 @@ def run_in_foreground(
                 time.sleep(_LOOK_S)
         except ClusterNotFoundError:
             return  # stopped and purged from elsewhere
-        except (ContradictionError, ConfigError, LockedError):
-            is_refused = True
+        except StoreError:
+            is_as_before = _state(is_up) == before
             raise
         finally:
             # An impatient second ctrl-c does not leave half of it running.
             numbers = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
             with _signals(signal.SIG_IGN, *numbers), suppress(ClusterNotFoundError):
-                if not is_refused:
+                if not is_as_before:
                     down()
+
+
+def _state(is_up: Callable[[], bool]) -> bool | None:
+    """Whether the cluster runs; None if there is none."""
+    try:
+        return is_up()
+    except ClusterNotFoundError:
+        return None
 
 
 def ended_like_interrupts() -> AbstractContextManager[None]:

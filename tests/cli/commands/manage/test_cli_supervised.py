@@ -96,7 +96,7 @@ def test_up_in_the_foreground_ends_with_130_when_interrupted(
     supervised: Supervised, kvctl: Command
 ) -> None:
     supervised("up", up_report(created=True, started=("n1",), seconds=1.0))
-    supervised("running_pids", {}).side_effect = KeyboardInterrupt
+    supervised("running_pids", {}).side_effect = [{}, KeyboardInterrupt]
     down = supervised("down", None)
     outcome = kvctl("up", "--fg")
     assert outcome.code == 130

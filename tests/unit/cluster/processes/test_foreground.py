@@ -6,8 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cluster.processes.foreground import ended_like_interrupts, run_in_foreground
-from kvctl.errors import ContradictionError, LockedError, NodeStartError
-from kvctl_node.errors import ConfigError, StoreError
+from kvctl.errors import ClusterNotFoundError
+from kvctl_node.errors import StoreError
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
@@ -19,18 +19,19 @@ def test_a_closed_terminal_ends_a_command_as_ctrl_c_does(number: signal.Signals)
 
 
 @pytest.mark.parametrize(
-    ("error", "is_stopped"),
+    ("before", "after", "is_stopped"),
     [
-        (NodeStartError, True),
-        (ContradictionError, False),
-        (ConfigError, False),
-        (LockedError, False),
+        (True, True, False),
+        (False, False, False),
+        (False, True, True),
+        (ClusterNotFoundError("none."), False, True),
     ],
+    ids=["it ran", "its nodes were dead", "started", "made"],
 )
-def test_a_failed_start_stops_the_cluster_and_a_refused_one_leaves_it_alone(
-    error: type[StoreError], is_stopped: bool
+def test_a_command_that_fails_stops_only_a_cluster_that_it_has_made_or_started(
+    before: object, after: bool, is_stopped: bool
 ) -> None:
-    down = Mock()
-    with pytest.raises(error):
-        run_in_foreground(up=Mock(side_effect=error("no.")), is_up=Mock(), down=down)
+    down, is_up = Mock(), Mock(side_effect=[before, after])
+    with pytest.raises(StoreError):
+        run_in_foreground(up=Mock(side_effect=StoreError("no.")), is_up=is_up, down=down)
     assert down.called == is_stopped
