@@ -40,6 +40,8 @@ def check_serializability(history: History, accounts: Sequence[KeyAccount]) -> F
     finding = Finding(Guarantee.SERIALIZABILITY)
     if not all(map(_shows_order, accounts)):
         finding.gave_up = "only lists of distinct elements show an order of transactions"
+        accounts = list(filter(_shows_order, accounts))  # these can still show that there is none
+    if not accounts:
         return finding
     steps: defaultdict[int, list[Operation]] = defaultdict(list)
     for one in history.operations:

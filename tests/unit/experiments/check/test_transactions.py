@@ -71,6 +71,7 @@ def one_after_another(*transactions: str) -> History:
         ("ok [:append :x 1] [:append :y 1]", "ok [:r :x [1 1]]"),
         ("ok [:append :x 1]", "ok [:append :x 2]", "ok [:r :x [1 2]] [:r :x [2 1]]"),
         ("info [:append :x 1] [:append :y 1]", "ok [:r :x [1]] [:r :y []]"),
+        ("ok [:append :x 1] [:r :x []]", "ok [:append :z 1]", "ok [:append :z 1]"),
     ],
 )
 def test_reads_that_no_order_explains(transactions: tuple[str, ...]) -> None:
