@@ -185,10 +185,14 @@ class Members:
         self, wanted: WantedChange, begun: PlanAnswer, *, timeout_s: float
     ) -> Iterator[ChangesDocument]:
         stable_s: float | None = None
+        before: dict[str, float] = {}
         with self._nodes() as nodes:
             centers = concerned_centers(nodes, wanted.request())
             for _ in looks(timeout_s, every_s=LOOK_INTERVAL_S):
-                document = changes_document(_heard(nodes), nodes.names)
+                answers = _heard(nodes)
+                if not before and (newest := newest_of(answers)) and newest.pending:
+                    before = newest.capacities
+                document = changes_document(answers, nodes.names)
                 yield document
                 if not begun.alters:
                     return
@@ -201,7 +205,7 @@ class Members:
             else:
                 raise _still_moving(timeout_s)
         self.see_through(timeout_s=timeout_s)
-        if not wanted.is_done_in(self.config):
+        if wanted.was_taken_back(self.config, before):
             raise TakenBackError(
                 "the change was taken back, and the members are as before.",
                 hint="kvctl events --kind change_taken_back shows why.",

@@ -34,13 +34,17 @@ class WantedChange:
         """Those who are given up."""
         return self.leaving if self.gives_up else ()
 
-    def is_done_in(self, config: ClusterConfig) -> bool:
-        """Whether the cluster is as was asked for."""
-        capacities = {spec.name: spec.capacity for spec in config.nodes}
+    def was_taken_back(self, config: ClusterConfig, before: Mapping[str, float]) -> bool:
+        """Whether the cluster is as before a change that is over.
+
+        `before`: the capacities then. One that is neither that nor the wanted one was set since.
+        """
+        now = {spec.name: spec.capacity for spec in config.nodes}
+        changed = [name for name, one in self.capacities.items() if before.get(name, one) != one]
         return (
-            all(one.name in capacities for one in self.joining)
-            and capacities.keys().isdisjoint(self.leaving)
-            and self.capacities.items() <= capacities.items()
+            any(one.name not in now for one in self.joining)
+            or any(name in now for name in self.leaving)
+            or any(now.get(name) == before[name] for name in changed)
         )
 
     def request(

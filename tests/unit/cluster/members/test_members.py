@@ -161,7 +161,7 @@ def test_a_change_is_followed_through_a_moment_without_answers(
     members = {name: f"disk-of-{name}" for name in CONFIG.names}
     done = {name: answer(name, epoch=6, members=members) for name in ("n1", "n2")}
     nodes = BusyNodes(monkeypatch, iter([moving, {}, {}, done, {}, done]))
-    change = reweighing(CONFIG, {"n2": 2.0})
+    change = reweighing(CONFIG, {"n1": 2.0})
     phases = [one.phase for one in nodes.members.follow(change, BEGUN, timeout_s=9)]
     assert phases == ["pending", "stable"]
 

@@ -46,19 +46,24 @@ def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize(
-    ("epoch", "pending", "capacity", "is_done"),
-    [(5, False, 1.0, False), (5, False, 0.3, True), (4, True, 1.0, True), (0, False, 1.0, True)],
-    ids=["taken back", "through", "under way", "a guess"],
+    ("epoch", "pending", "capacity", "is_back"),
+    [
+        pytest.param(5, False, 1.0, True, id="taken back"),
+        pytest.param(5, False, 0.3, False, id="through"),
+        pytest.param(8, False, 2.0, False, id="set again since"),
+        pytest.param(4, True, 1.0, False, id="under way"),
+        pytest.param(0, False, 1.0, False, id="a guess"),
+    ],
 )
 def test_a_capacity_stays_written_down_unless_its_change_was_taken_back(
-    tmp_path: Path, epoch: int, pending: bool, capacity: float, is_done: bool
+    tmp_path: Path, epoch: int, pending: bool, capacity: float, is_back: bool
 ) -> None:
     held = held_in(tmp_path, UpOptions(nodes=3))
     wanted = reweighing(held.config, {"n1": 0.3})
     held.save(with_capacities(held.config, wanted.capacities))
     newest: Any = SimpleNamespace(epoch=epoch, pending=pending, capacities={"n1": capacity})
     _follow_capacities(held, newest)
-    assert wanted.is_done_in(held.directory.load()) == is_done
+    assert wanted.was_taken_back(held.directory.load(), {"n1": 1.0}) == is_back
 
 
 def test_a_configuration_that_would_be_refused_is_not_written(tmp_path: Path) -> None:
