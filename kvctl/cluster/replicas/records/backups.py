@@ -89,6 +89,7 @@ def write_backup(
     draft = directory / f"{RECORDS}.{secrets.token_hex(4)}"  # another backup may be under way
     try:
         keys, siblings = _write_records(draft, client, r, on_key)
+        refuse_backup_in(directory)
         summary = Summary(
             cluster=cluster,
             made_at_s=int(time.time()),
@@ -96,13 +97,14 @@ def write_backup(
             siblings=siblings,
             sha256=_checksum(draft),
         )
-        refuse_backup_in(directory)
         with (directory / SUMMARY).open("xb") as file:
             draft.replace(directory / RECORDS)
             file.write(msgspec.json.format(msgspec.json.encode(summary)) + b"\n")
             _sync(file)
     finally:
         draft.unlink(missing_ok=True)
+    for left in directory.glob(f"{RECORDS}.{'[0-9a-f]' * 8}"):  # by backups that were killed
+        left.unlink(missing_ok=True)
     size = (directory / RECORDS).stat().st_size
     seconds = round(time.monotonic() - began_s, 3)
     return BackupDocument(str(directory), keys, siblings, size, seconds)
