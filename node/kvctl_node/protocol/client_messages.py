@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Any, Final
+from typing import Any, Final, final
 
 import msgspec
 
@@ -42,6 +42,7 @@ class RepairMode(IntEnum):
 # ---------------------------------------------------------------- client → node
 
 
+@final
 class ClientPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
     """Store `value` (None: a tombstone, that is, a delete) under `key`."""
 
@@ -66,6 +67,7 @@ class ClientPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
     """False: the node coordinates it, or refuses. So the attempt ends when that node dies."""
 
 
+@final
 class ClientGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=2):
     """Read all current versions of `key`."""
 
@@ -82,6 +84,7 @@ class ClientGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=2):
     explanation is only `written_ms`: (actor, counter, when) of each write that is remembered."""
 
 
+@final
 class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
     """One page of all keys in (partition, key) order, from a given place.
 
@@ -164,6 +167,7 @@ class PutDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=33):
     """Primary that did not take part → the node that was to keep a hint for it. May be left out."""
 
 
+@final
 class PutsDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=41):
     """Writes that came together and have the same reply, as those of new keys do."""
 

@@ -37,7 +37,7 @@ class RequestChecks:
         here, limits = self._here, self._here.limits
         if self._in_flight.unanswered >= self._in_flight.unanswered_max:
             return _overloaded(request, here.name, self._in_flight.unanswered)
-        if isinstance(request, ClientPut):
+        if type(request) is ClientPut:  # `isinstance` takes several times as long with a struct
             letter, wanted = "W", request.w
             if request.kind not in _PUT_KINDS:
                 return _invalid(request, f"{request.kind} is no kind of put.")
@@ -50,11 +50,11 @@ class RequestChecks:
                 return _too_early(request, now)
         else:
             letter, wanted = "R", request.r
-            if isinstance(request, ClientGet) and request.repair not in _REPAIR_MODES:
+            if type(request) is ClientGet and request.repair not in _REPAIR_MODES:
                 return _invalid(request, f"{request.repair} is no repair mode.")
         if now.wall_ms > request.deadline_ms:
             return too_late(request, now)
-        if not isinstance(request, ClientScan):
+        if type(request) is not ClientScan:
             if not 0 < len(request.key) <= limits.key_bytes_max:
                 return _wrong_key(request, limits.key_bytes_max)
             if request.mode not in _MODES:

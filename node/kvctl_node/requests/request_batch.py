@@ -99,9 +99,10 @@ class RequestBatch(RequestCoordinator, Generic[Request, Done]):
         """What these requests started with, whatever the node is told later."""
         self.slots = slots
         self._began = now
-        self._requests: list[Request] = [request for request, _, _, _ in members]
-        self._partitions = [partition for _, partition, _, _ in members]
-        self._done_here = [done for _, _, done, _ in members]
+        requests, partitions, done_here, _ = zip(*members, strict=True)
+        self._requests: Sequence[Request] = requests
+        self._partitions: Sequence[int] = partitions
+        self._done_here: Sequence[Done] = done_here
         self._apart: dict[int, RequestCoordinator] = {}
         """Those that left, by their places in the batch."""
         self._ids: dict[int, int] = {}

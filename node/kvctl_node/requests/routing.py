@@ -112,12 +112,12 @@ class Routing:
         """
         here = self._here
         partition = here.ring.map.partition_of(request.key)
-        reads = isinstance(request, ClientGet)
-        wanted = request.r if isinstance(request, ClientGet) else request.w
+        reads = type(request) is ClientGet
+        wanted = request.r if type(request) is ClientGet else request.w
         slots = self._slots.choose(partition, request.mode, wanted, reads=reads)
         if origin.stored or here.name in slots.read_row.by_node:
             coordinator: RequestCoordinator
-            if isinstance(request, ClientPut):
+            if type(request) is ClientPut:
                 put = coordinator = PutCoordinator(here, request, partition, slots, origin, now)
                 if here.liveness.expected and put.is_hopeless:
                     refusal = put.too_few_reachable()

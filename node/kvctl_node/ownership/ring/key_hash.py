@@ -61,8 +61,10 @@ class PlacedKeys(NamedTuple):
     partitions: Sequence[int]
 
     def at(self, indices: Collection[int]) -> PlacedKeys:
-        """The keys with these indices, in this order."""
+        """The keys with these indices, which ascend."""
         keys, hashes, partitions = self
+        if len(indices) == len(keys):
+            return self
         return PlacedKeys(
             [keys[at] for at in indices],
             [hashes[at] for at in indices],

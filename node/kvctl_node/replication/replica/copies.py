@@ -201,8 +201,9 @@ class Replica:
 
     def note_full_clocks(self, objects: Iterable[StoredObject]) -> None:
         """Note which clocks of others may have been shortened (`forgotten`). HOT PATH."""
+        entries_max = self.limits.clock_entries
         for stored in objects:
-            if len(stored.context.vector) >= self.limits.clock_entries:
+            if len(stored.context.vector) >= entries_max:
                 note_full_clock(self.storage, stored.context)
 
     def mint(

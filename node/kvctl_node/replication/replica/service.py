@@ -5,7 +5,7 @@ Acknowledgements are sent after the turn's commit, so "stored" always means dura
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from msgspec.structs import replace
@@ -123,19 +123,18 @@ class ReplicaService:
         puts = [put for message in messages for put in message.puts]
         placed = self._ring.map.placed([put[0] for put in puts])
         left = self._store_together(puts, placed)
-        at = 0
+        end = 0
         for message in messages:
+            first, end = end, end + len(message.puts)
             excepted: list[int] = []
-            for index, put in enumerate(message.puts):
-                if at in left:
-                    testimony = self._apply_and_report(placed.partitions[at], *put)
-                    if testimony is not None and message.report:
-                        excepted.append(index)
-                        self._outbox.send(sender, ReplicaPutReport(message.id, *testimony, index))
-                at += 1
+            for at in sorted(left.intersection(range(first, end))):
+                testimony = self._apply_and_report(placed.partitions[at], *puts[at])
+                if testimony is not None and message.report:
+                    excepted.append(at - first)
+                    self._outbox.send(sender, ReplicaPutReport(message.id, *testimony, at - first))
             self._outbox.send(sender, ReplicaPutAck(message.id, excepted))
 
-    def _store_together(self, puts: Sequence[ObjectPut], placed: PlacedKeys) -> Collection[int]:
+    def _store_together(self, puts: Sequence[ObjectPut], placed: PlacedKeys) -> set[int]:
         """Store what is new to all owners, and what was built on the copies that are here; returns
         the indices of the other puts.
 

@@ -73,11 +73,12 @@ class Memtable:
         """Set the records of different keys. HOT PATH."""
         keys, entries = placed.keys, self.entries
         replaced = [entries[key] for key in keys if key in entries]
-        new = placed
-        if replaced:
-            new = placed.at([at for at, key in enumerate(keys) if key not in entries])
-        self._partitions.extend(new.partitions)
-        self.memory_bytes += ENTRY_OVERHEAD_BYTES * len(new.keys) + sum(map(len, new.keys))
+        if len(replaced) < len(keys):
+            new = placed
+            if replaced:
+                new = placed.at([at for at, key in enumerate(keys) if key not in entries])
+            self._partitions.extend(new.partitions)
+            self.memory_bytes += ENTRY_OVERHEAD_BYTES * len(new.keys) + sum(map(len, new.keys))
         self.memory_bytes += _content_bytes(records) - _content_bytes(replaced)
         entries.update(zip(keys, records, strict=True))
 
