@@ -12,7 +12,7 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
 from kvctl.errors import ExitCode
-from kvctl.experiments.bench.bench import remove_keys, run_bench
+from kvctl.experiments.bench.bench import BenchReport, remove_keys, run_bench
 from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.output.terminal.output import Table
 from kvctl_node.errors import InvalidRequestError
@@ -82,6 +82,11 @@ def bench(
         r=r,
         w=w,
     )
+    return _tell(run, report)
+
+
+def _tell(run: Invocation, report: BenchReport) -> ExitCode:
+    """Print the figures, and then raise what has ended the run early."""
     figures = report.to_json()
     rows = [(name, _figure(value)) for name, value in figures.items() if value is not None]
     run.out.result(figures, Table(("FIGURE", ">VALUE"), rows))
