@@ -45,7 +45,7 @@ from kvctl_node.requests.checks import RequestChecks
 from kvctl_node.requests.gets.get_coordinator import GetCoordinator
 from kvctl_node.requests.puts.prior_read import PriorRead
 from kvctl_node.requests.puts.put_coordinator import PutCoordinator
-from kvctl_node.requests.quorum import Group, Quorum, QuorumState
+from kvctl_node.requests.quorum import Group, Quorum
 from kvctl_node.requests.read_round import ReadRound
 from kvctl_node.requests.request_batch import RequestBatch
 from kvctl_node.requests.routing import Routing
@@ -299,11 +299,10 @@ def overwrite_trusts_its_own_copy(patch: pytest.MonkeyPatch) -> None:
 def overwrite_gives_up_asking_too_early(patch: pytest.MonkeyPatch) -> None:
     """Where R owners cannot be asked any more, it does not matter what the others hold."""
 
-    def state(self: ReadRound, *, sloppy: bool) -> QuorumState:
-        said = self.quorum.state
-        return QuorumState.REACHED if sloppy and said is QuorumState.MISSED else said
+    def suffices(self: ReadRound, *, sloppy: bool) -> bool:
+        return self.quorum.is_reached or (sloppy and self.quorum.is_missed)
 
-    patch.setattr(ReadRound, "state", state)
+    patch.setattr(ReadRound, "suffices", suffices)
 
 
 def what_replaced_a_damaged_copy_counts(patch: pytest.MonkeyPatch) -> None:

@@ -224,7 +224,7 @@ class SteppedCluster(WatchedCluster):
             self.arrive(flight.receiver, decode_peer_frame(flight.data))
             quorum = None if request is None else request.counted
             if quorum is not None:
-                count = sum(min(one.filled_by(quorum.acked), one.needed) for one in quorum.groups)
+                count = sum(min(one.among(quorum.acked), one.needed) for one in quorum.groups)
                 self._tell_first(told, flight, f"has {count} of {quorum.needed} answers needed")
             now = self._heartbeats_at(flight)
             newer = [name for name in now if now[name] > heard.get(name, 0)]

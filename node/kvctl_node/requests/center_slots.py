@@ -13,7 +13,7 @@ crosses each link once: an owner there passes it on to the others (`requests.put
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection
 from typing import Final
 
 from kvctl_node.config import QuorumMode
@@ -69,17 +69,17 @@ class CenterSlotChooser(SlotChooser):
     def _level_of(self, wanted: int) -> int:
         return wanted if wanted < 0 else _QUORUM if wanted else self._quorum.level
 
-    def _groups_of(self, row: Row, filled: Mapping[str, str]) -> tuple[Group, ...]:
+    def _groups_of(self, row: Row, nodes: Collection[str]) -> tuple[Group, ...]:
         """A majority of the owners in each data center, this node's own first."""
         centers = self._ring.centers
         groups = []
         for name in dict.fromkeys([centers[self._ring.name], *(centers[one] for one in row)]):
             size = sum(centers[owner] == name for owner in row)
-            there = {node: slot for node, slot in filled.items() if centers[node] == name}
+            there = tuple(node for node in nodes if centers[node] == name)
             groups.append(Group(majority(size), there, size, name))
         return tuple(groups)
 
-    def _second_groups(self, row: Row, there: Mapping[str, str], wanted: int) -> tuple[Group, ...]:
+    def _second_groups(self, row: Row, there: Collection[str], wanted: int) -> tuple[Group, ...]:
         level = self._level_of(wanted)
         if level == _QUORUM:
             return super()._second_groups(row, there, wanted)
@@ -89,15 +89,15 @@ class CenterSlotChooser(SlotChooser):
     def _writing(self, slots: Slots, row: Row, level: int) -> Slots:
         groups = self._groups_of(row, slots.by_node)
         # Stand-ins are sent it by this node, which tells them for whom they are.
-        relays = [[node for node, slot in one.slots.items() if node == slot] for one in groups[1:]]
+        relays = [[node for node in one.nodes if node in row] for one in groups[1:]]
         slots = slots._replace(
             others=tuple(sorted(slots.others)),  # so that puts of different rows may share messages
             relays=tuple(tuple(owners) for owners in relays if len(owners) > 1),
             only_far_centers_away=level == _LOCAL
             and slots.degraded
             and not slots.stand_ins
-            and all(len(group.slots) in (0, group.size) for group in groups)
-            and bool(groups[0].slots),
+            and all(len(group.nodes) in (0, group.size) for group in groups)
+            and bool(groups[0].nodes),
         )
         if level == _QUORUM:
             return slots
@@ -106,8 +106,9 @@ class CenterSlotChooser(SlotChooser):
     def _reading_near(self, slots: Slots, row: Row) -> Slots:
         """The slots of the owners in this node's data center only."""
         own = self._groups_of(row, slots.by_node)[0]
+        by_node = {node: slots.by_node[node] for node in own.nodes}
         missing = tuple(owner for owner in self._ring.near(row) if owner in slots.missing)
-        stand_ins = {node: slot for node, slot in slots.stand_ins.items() if node in own.slots}
-        others = tuple(node for node in slots.others if node in own.slots)
+        stand_ins = {node: slot for node, slot in slots.stand_ins.items() if node in own.nodes}
+        others = tuple(node for node in slots.others if node in own.nodes)
         degraded = bool(missing or stand_ins)
-        return Slots(own.slots, missing, stand_ins, others, degraded, (own,))
+        return Slots(by_node, missing, stand_ins, others, degraded, (own,))

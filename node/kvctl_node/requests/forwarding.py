@@ -71,7 +71,7 @@ class ForwardedRequest(RequestCoordinator):
     def _targets(self) -> list[str]:
         """Who fills a slot of the key: owners first, and those in this data center."""
         slots, centers, own_name = self._slots, self.here.ring.centers, self.here.name
-        nodes = slots.groups[0].slots if slots.groups else slots.by_node
+        nodes = slots.groups[0].nodes if slots.groups else slots.by_node
         primaries = [node for node in nodes if not slots.stands_for(node)]
         targets = primaries or list(nodes)
         targets = [one for one in targets if centers.get(one) == centers.get(own_name)] or targets

@@ -4,45 +4,37 @@
     in several data centers  a majority of the owners in each center that the request names
     while a partition moves  W of its old owners, and W of its new ones
 
-A *slot* is one of the N places of a key. A *node* fills it: its primary, or a fallback
-that stands in. Each slot and each node counts once in a group. For example, if a slow primary and
-its fallback both acknowledge a put, that is one acknowledgement. A node of two groups counts in
-both. Like riak_kv's `put_core` and `get_core`, a quorum sends no messages.
+Each node is heard once, and counts in every group that it is in. A group has at most one node for
+each of the N slots of a key: the owner, or who stands in for it (`slots`). So if a slow owner
+answers beside its stand-in, it is a stranger. Like riak_kv's `put_core` and `get_core`, a quorum
+sends no messages.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from enum import Enum
 from typing import NamedTuple
-
-
-class QuorumState(Enum):
-    """What the answers so far amount to."""
-
-    PENDING = 0
-    REACHED = 1
-    MISSED = 2
-    """Not even all outstanding answers together could reach the quorum."""
-
-
-_NO_SLOT = {None}
 
 
 class Group(NamedTuple):
     """Nodes of whom so many are needed."""
 
     needed: int
-    slots: Mapping[str, str]
-    """Node → the slot it fills, of those that can be asked."""
+    nodes: Collection[str]
+    """Those who can be asked."""
     size: int
     """How many slots there are, filled or not."""
     center: str = ""
     """The data center, if only nodes of one are in it."""
 
-    def filled_by(self, nodes: Collection[str]) -> int:
-        """How many slots these nodes fill."""
-        return len({*map(self.slots.get, nodes)} - _NO_SLOT)
+    @property
+    def is_short(self) -> bool:
+        """Whether too few can be asked."""
+        return len(self.nodes) < self.needed
+
+    def among(self, nodes: Collection[str]) -> int:
+        """How many of these nodes are in the group."""
+        return sum(node in self.nodes for node in nodes)
 
 
 class Quorum:
@@ -57,28 +49,34 @@ class Quorum:
         self.lost: list[str] = []
         """Nodes that refused, cannot be reached, or have nothing to say."""
         self.is_reached = False
-        self.failed = False
-        """At first: whether too few are asked. Later: whether anybody failed; see `state`."""
+        self.is_missed = False
+        """Whether not even all outstanding answers together could reach it."""
+        self._lacking: list[int] = []
+        """How many answers each group still needs."""
         for group in groups:
-            if group.needed > len(group.slots):
-                self.failed = True
+            self._lacking.append(group.needed)
+            self.is_missed |= len(group.nodes) < group.needed
 
     def add_ack(self, node: str) -> bool:
         """The node did what was asked. Returns False for a second answer, or one from a stranger,
-        which do not count."""
-        acked = self.acked
-        if node in acked or node in self.lost or node not in self.nodes:
+        which do not count. HOT PATH."""
+        if node in self.acked or node in self.lost or node not in self.nodes:
             return False
-        acked.append(node)
-        if not self.is_reached and len(acked) >= self.groups[0].needed:
-            self.is_reached = self._is_met_by(acked)
+        self.acked.append(node)
+        if not self.is_reached:
+            for at, group in enumerate(self.groups):
+                if node in group.nodes:
+                    self._lacking[at] -= 1
+            self.is_reached = max(self._lacking) <= 0
         return True
 
     def add_failure(self, node: str) -> None:
         """The node refused, cannot be reached, or has nothing to say."""
         if self.is_waiting_for(node):
             self.lost.append(node)
-        self.failed = True
+            self.is_missed = any(
+                len(group.nodes) - group.among(self.lost) < group.needed for group in self.groups
+            )
 
     def add_all(self, other: Quorum) -> Quorum:
         """Count the answers that another quorum has got, too; returns this one."""
@@ -92,10 +90,6 @@ class Quorum:
         """Whether the node's answer is still outstanding."""
         return node in self.nodes and node not in self.acked and node not in self.lost
 
-    def _is_met_by(self, nodes: Collection[str]) -> bool:
-        short = [group for group in self.groups if group.filled_by(nodes) < group.needed]
-        return not short
-
     @property
     def needed(self) -> int:
         """How many answers are needed, as people are told."""
@@ -104,7 +98,7 @@ class Quorum:
     @property
     def filled(self) -> int:
         """How many slots are filled, in the group that has fewest."""
-        return min([group.filled_by(self.acked) for group in self.groups])
+        return min([group.among(self.acked) for group in self.groups])
 
     def short_centers(self) -> Mapping[str, tuple[int, int]]:
         """The data centers that lack a quorum of their own: how many of how many owners there
@@ -112,7 +106,7 @@ class Quorum:
         return {
             group.center: (acked, group.size)
             for group in self.groups
-            if group.center and (acked := group.filled_by(self.acked)) < group.needed
+            if group.center and (acked := group.among(self.acked)) < group.needed
         }
 
     @property
@@ -123,18 +117,4 @@ class Quorum:
     @property
     def is_pending(self) -> bool:
         """Whether an answer that may count is still outstanding."""
-        return any(self.is_waiting_for(node) for group in self.groups for node in group.slots)
-
-    @property
-    def state(self) -> QuorumState:
-        """Reached, still possible, or missed for good."""
-        if self.is_reached:
-            return QuorumState.REACHED
-        possible = [node for node in self.nodes if node not in self.lost]
-        return QuorumState.PENDING if self._is_met_by(possible) else QuorumState.MISSED
-
-    def check_invariants(self) -> None:
-        """Assert that no node is counted twice."""
-        assert len(set(self.acked)) == len(self.acked)
-        assert set(self.acked).isdisjoint(self.lost)
-        assert self.is_reached == self._is_met_by(self.acked)
+        return any(self.is_waiting_for(node) for group in self.groups for node in group.nodes)

@@ -21,10 +21,9 @@ from kvctl_node.causality.siblings import (
 )
 from kvctl_node.ports import Record
 from kvctl_node.protocol.peer_messages import ReplicaState
-from kvctl_node.requests.quorum import Quorum, QuorumState
+from kvctl_node.requests.quorum import Quorum
 
-# Plain integers and names: reading a member of an enum costs as much as a small call.
-_PENDING, _REACHED, _MISSED = QuorumState
+# Plain integers: reading a member of an enum costs as much as a small call.
 _DIFFERENT, _ABSENT = int(ReplicaState.DIFFERENT), int(ReplicaState.ABSENT)
 _WITH_CONTENT = (_DIFFERENT, int(ReplicaState.UNPROVEN))
 _PROVING = (_DIFFERENT, _ABSENT)
@@ -69,13 +68,9 @@ class ReadRound:
         """The merge, encoded; b"" if nobody has a copy."""
         return encode_object(self.known) if self.known.siblings else b""
 
-    def state(self, *, sloppy: bool) -> QuorumState:
-        """That of the quorum; if it cannot be reached any more, `sloppy` is content with everybody
-        who can answer."""
-        state = self.quorum.state
-        if state is _MISSED and sloppy:
-            return _PENDING if self.quorum.is_pending else _REACHED
-        return state
+    def suffices(self, *, sloppy: bool) -> bool:
+        """Whether enough have answered: a quorum, or with `sloppy` everybody who can."""
+        return self.quorum.is_reached or (sloppy and not self.quorum.is_pending)
 
     def goes_beyond(self, stored: StoredObject) -> bool:
         """Whether some version is known that `stored` neither holds nor supersedes."""

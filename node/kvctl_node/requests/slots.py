@@ -12,7 +12,7 @@ a link between them cut.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Collection, Hashable, Mapping
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -21,7 +21,7 @@ from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ownership.ring.partition_map import Row
 from kvctl_node.ownership.ring.preference_list import PreferenceList, walk
 from kvctl_node.ownership.topology.in_force import QuorumDefaults, RingInForce
-from kvctl_node.requests.quorum import Group, Quorum, QuorumState
+from kvctl_node.requests.quorum import Group, Quorum
 
 
 class Slots(NamedTuple):
@@ -57,7 +57,7 @@ class Slots(NamedTuple):
         """Requests for which this is the same may share messages."""
         if self.in_read_row is None:
             return self.others
-        return self.in_read_row.others, tuple(frozenset(group.slots) for group in self.other_row)
+        return self.in_read_row.others, tuple(frozenset(group.nodes) for group in self.other_row)
 
     @property
     def read_row(self) -> Slots:
@@ -85,13 +85,6 @@ class Slots(NamedTuple):
         size = len(reads.by_node) + len(reads.missing)
         groups = reads.groups or (Group(count, reads.by_node, size),)
         return Quorum((*groups, *self.other_row), self.by_node)
-
-    def suffice(self, count: int) -> bool:
-        """Whether enough nodes of the row that answers reads can be asked."""
-        reads = self.read_row
-        if not reads.groups:
-            return count <= len(reads.by_node)
-        return all(group.needed <= len(group.slots) for group in reads.groups)
 
 
 class SlotChooser:
@@ -168,7 +161,7 @@ class SlotChooser:
             in_read_row=slots,
         )
 
-    def _second_groups(self, row: Row, there: Mapping[str, str], wanted: int) -> tuple[Group, ...]:
+    def _second_groups(self, row: Row, there: Collection[str], wanted: int) -> tuple[Group, ...]:
         """W owners, as people set it: the row may have been made when it was less."""
         needed = min(len(row), max(self._ring.moving_w, self._quorum.w))
         return (Group(needed, there, len(row)),)
@@ -187,10 +180,10 @@ WHO_IS_AWAY: Final = "`kvctl faults` lists cut links, `kvctl status` the nodes t
 def who_is_there(slots: Slots) -> str:
     """`1 of 3 replicas can be reached (not n2, n3)`, `0 of 3 replicas (not n1, n2, n3) and the
     stand-in n4 can be reached`; or how many in each data center that lacks some."""
-    short = [group for group in slots.groups if len(group.slots) < group.needed]
+    short = [group for group in slots.groups if group.is_short]
     if short:
         return ", ".join(
-            f"{len(group.slots)} of {group.size} replicas in the data center {group.center} can be "
+            f"{len(group.nodes)} of {group.size} replicas in the data center {group.center} can be "
             "reached"
             for group in short
         )
@@ -221,7 +214,7 @@ def why_too_few(quorum: Quorum, slots: Slots, liveness: PeerLiveness, r: int) ->
     can no longer succeed does not wait for the others: they are not silent either.
     """
     empty = [node for node in quorum.lost if node in slots.stand_ins and liveness.can_reach(node)]
-    if quorum.state is QuorumState.MISSED:
+    if quorum.is_missed:
         pending = [node for node in quorum.nodes if quorum.is_waiting_for(node)]
         able = len(quorum.acked) + sum(node not in slots.stand_ins for node in pending)
         away = [*(node for node in quorum.lost if node not in empty), *slots.missing]

@@ -40,7 +40,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaState,
 )
 from kvctl_node.replication.replica.service import testimony_of
-from kvctl_node.requests.quorum import Group, Quorum, QuorumState
+from kvctl_node.requests.quorum import Group, Quorum
 from kvctl_node.requests.read_round import ReadRound
 from kvctl_node.requests.request import (
     CoordinatingNode,
@@ -52,11 +52,10 @@ from kvctl_node.requests.request import (
 from kvctl_node.requests.slots import WHO_IS_AWAY, Slots, who_is_there, why_too_few
 from kvctl_node.requests.traces.operations import Subject
 
-# Plain integers and names: reading a member of an enum costs as much as a small call.
+# Plain integers: reading a member of an enum costs as much as a small call.
 _ABSENT = int(ReplicaState.ABSENT)
 _NOT_AUTHORITATIVE = int(ReplicaState.NOT_AUTHORITATIVE)
 _BLOCKING = int(RepairMode.BLOCKING)
-_REACHED, _MISSED = QuorumState.REACHED, QuorumState.MISSED
 
 
 class GetCoordinator(RequestCoordinator):
@@ -149,9 +148,7 @@ class GetCoordinator(RequestCoordinator):
                     self._repair_first(now)
                 else:
                     self.answer(self._success())
-            elif not quorum.failed:
-                return  # the usual case: the first answer of several
-            elif quorum.state is _MISSED:
+            elif quorum.is_missed:
                 self._fail()  # and go on collecting: whoever differs is mended all the same
         if self.answered and quorum.complete:
             self._finish(now)
@@ -219,13 +216,10 @@ class GetCoordinator(RequestCoordinator):
         if self._slots.groups:  # of this data center only
             second = ring.near(second)
             second_r = majority(len(second))
-        by_node = self._slots.by_node
-        groups = [Group(needed, by_node, self._slots.size)]
+        groups = [Group(needed, self._slots.by_node, self._slots.size)]
         if second:
-            others = {node: node for node in second}
-            groups.append(Group(len(second) - second_r + 1, others, len(second)))
-            by_node = {**others, **by_node}
-        repairing = self._repairing = Quorum(groups, by_node)
+            groups.append(Group(len(second) - second_r + 1, second, len(second)))
+        repairing = self._repairing = Quorum(groups, {*self._slots.by_node, *second})
         for node, held in found.held.items():
             if held == content:
                 repairing.add_ack(node)
@@ -240,11 +234,10 @@ class GetCoordinator(RequestCoordinator):
 
     def _consider_repair(self, now: Instant) -> None:
         assert self._repairing is not None
-        state = self._repairing.state
-        if state is _REACHED:
+        if self._repairing.is_reached:
             self.answer(self._success())
             self.done = True
-        elif state is _MISSED:
+        elif self._repairing.is_missed:
             self._fail()
             self.done = True
 

@@ -50,7 +50,7 @@ def copy_to_overwrite(
     here: CoordinatingNode, request: ClientPut, partition: int, slots: Slots
 ) -> Copy | None:
     """The local copy, if it is worth building on without asking anybody first; else None."""
-    if slots.degraded and not slots.suffice(here.quorum.r):
+    if slots.degraded and slots.quorum(here.quorum.r).is_missed:
         return None
     local, counts = here.replica.witness(partition, request.key)
     if not counts:

@@ -18,7 +18,7 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed, PutDone, PutKind
 from kvctl_node.replication.replica.copies import Minted
-from kvctl_node.requests.quorum import Quorum, QuorumState
+from kvctl_node.requests.quorum import Quorum
 from kvctl_node.requests.slots import (
     WHO_IS_AWAY,
     Slots,
@@ -93,19 +93,19 @@ def tell_written(
 def too_few_reachable(request_id: int, slots: Slots, w: int) -> Failed:
     """Not even W replicas can be asked, in one of both rows if the partition is moving."""
     reads = slots.read_row
-    if not reads.suffice(w):
+    if reads.quorum(w).is_missed:
         return Failed(
             request_id,
             FailureKind.UNAVAILABLE,
             f"{who_is_there(reads)}, {what_is_needed(reads, 'W', w)}; nothing was stored.",
             WHO_IS_AWAY,
         )
-    short = next(one for one in slots.other_row if len(one.slots) < one.needed)
+    short = next(one for one in slots.other_row if one.is_short)
     there = f" in the data center {short.center}" if short.center else ""
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
-        f"the key's partition is moving, and {len(short.slots)} of the {short.needed} other owners "
+        f"the key's partition is moving, and {len(short.nodes)} of the {short.needed} other owners "
         f"that are needed{there} can be reached; nothing was stored.",
         "`kvctl node changes` shows what is under way.",
     )
@@ -179,7 +179,7 @@ def too_few_stored_or_told(request_id: int, stored: Quorum, w: int, reads: Quoru
     replaces."""
     if reads is None or not stored.is_reached:
         return too_few_acknowledged(request_id, stored, w)
-    if reads.state is QuorumState.REACHED:
+    if reads.is_reached:
         return not_replaced(request_id)
     return too_few_witnesses(request_id, reads)
 

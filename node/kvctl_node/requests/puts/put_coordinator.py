@@ -54,7 +54,7 @@ from kvctl_node.requests.puts.older_versions import (
 from kvctl_node.requests.puts.prior_read import PriorRead, as_retry, copy_to_overwrite
 from kvctl_node.requests.puts.put_answers import tell_written
 from kvctl_node.requests.puts.sending import keep_hints_for_away, keep_hints_here, spread
-from kvctl_node.requests.quorum import Quorum, QuorumState
+from kvctl_node.requests.quorum import Quorum
 from kvctl_node.requests.read_round import ReadRound
 from kvctl_node.requests.request import (
     CoordinatingNode,
@@ -66,11 +66,10 @@ from kvctl_node.requests.request import (
 from kvctl_node.requests.slots import Slots
 from kvctl_node.requests.traces.operations import Subject
 
-# Plain integers and names: reading a member of an enum costs as much as a small call.
+# Plain integers: reading a member of an enum costs as much as a small call.
 _OVERWRITE: Final = int(PutKind.OVERWRITE)
 _RESTORE: Final = int(PutKind.RESTORE)
 _WITH_CONTEXT: Final = frozenset((int(PutKind.CONTEXT), _RESTORE))
-_REACHED, _MISSED = QuorumState.REACHED, QuorumState.MISSED
 
 
 class PutCoordinator(RequestCoordinator):
@@ -140,7 +139,7 @@ class PutCoordinator(RequestCoordinator):
     @property
     def is_hopeless(self) -> bool:
         """Whether it cannot even begin, since too few can be reached."""
-        return self._quorum.failed
+        return self._quorum.is_missed
 
     def too_few_reachable(self) -> Failed:
         """Why it cannot begin."""
@@ -170,11 +169,11 @@ class PutCoordinator(RequestCoordinator):
     def _consider_read(self, prior: PriorRead, now: Instant) -> None:
         """Strict mode promises that an overwrite has seen a read quorum. A retry needs one in any
         mode, as it could apply the request twice."""
-        state = prior.state(sloppy=self._sloppy and not self._request.attempt)
-        if state is _MISSED:
-            self._fail_reading(prior)
-        elif state is _REACHED:
+        sloppy = self._sloppy and not self._request.attempt
+        if prior.suffices(sloppy=sloppy):
             self._settle(prior, now)
+        elif prior.quorum.is_missed and not sloppy:
+            self._fail_reading(prior)
 
     def _fail_reading(self, prior: PriorRead) -> None:
         self.refuse(put_answers.read_in_vain(self.origin.request_id, prior.quorum))
@@ -327,10 +326,10 @@ class PutCoordinator(RequestCoordinator):
                     self.answer(self._success())
                 else:
                     self._consider_reports(self._reports, now)
-            elif not quorum.failed:
-                return  # the usual case: the first of several
-            elif quorum.state is _MISSED:
+            elif quorum.is_missed:
                 self._fail_replicating()
+            else:
+                return  # the usual case: the first of several
         self.done = self._quorum.complete
         if (
             self.done
@@ -348,13 +347,12 @@ class PutCoordinator(RequestCoordinator):
 
     def _consider_reports(self, reports: ReadRound, now: Instant) -> None:
         """W replicas have stored the overwrite: is it known what it should have superseded?"""
-        state = reports.state(sloppy=self._sloppy)
-        if state is _REACHED:
+        if reports.suffices(sloppy=self._sloppy):
             if reports.goes_beyond(decode_object(self._minted.record.content)):
                 self._replace(reports, now)
             else:
                 self.answer(self._success())
-        elif state is _MISSED:
+        elif reports.quorum.is_missed and not self._sloppy:
             self.answer(put_answers.too_few_witnesses(self.origin.request_id, reports.quorum))
 
     def _replace(self, reports: ReadRound, now: Instant) -> None:
