@@ -353,7 +353,7 @@ class VirtualHosts:
         outbox.clear()
 
     def _plan_wakeup(self, host: Host, node: Node, now: Instant) -> None:
-        wait_s = max(node.timers.next_s(now) - now.monotonic_s, 0.001)
+        wait_s = max(node.timers.next_s() - now.monotonic_s, 0.001)
         at_s = self.time.time_s + wait_s
         planned_s = self._wakeups.get(host.name)
         if planned_s is not None and self.time.time_s < planned_s <= at_s:

@@ -321,7 +321,7 @@ def restored_backup_is_taken_for_a_crash(patch: pytest.MonkeyPatch) -> None:
 
 def old_disk_is_not_screened(patch: pytest.MonkeyPatch) -> None:
     """What a backup holds is merged, whatever the others have forgotten since."""
-    patch.setattr(DiskScreening, "start", lambda self, now: self._trust())
+    patch.setattr(DiskScreening, "begin", DiskScreening._trust)
 
 
 def new_owner_never_heard_of_forgotten_keys(patch: pytest.MonkeyPatch) -> None:

@@ -181,7 +181,8 @@ class Node:
             storage_uuid=identity.storage_uuid,
         )
         self._membership.start(now)
-        self._screening.start(now)
+        if self._screening.active:
+            self._screening.begin()
         self.parts.anti_entropy.start(now)
         self.timers.on_tick(now)
 
@@ -263,11 +264,6 @@ class Node:
             self._routing.take_up(request, origin, now)
         for frame in self._fence.take_early():
             self.on_peer_frame(frame, now)
-
-    def next_wakeup_s(self, now: Instant) -> float:
-        """Seconds until a turn has something to do, 0 if it has now."""
-        now = self._clock.read(now)
-        return max(0.0, self.timers.next_s(now) - now.monotonic_s)
 
     # ------------------------------------------------------------ peers
 

@@ -13,7 +13,7 @@ record: what becomes of it has to be durable before anybody is answered.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol
 
 from kvctl_node.core.wiring import NodeParts
@@ -24,10 +24,13 @@ INTERVAL_S = 0.02
 
 
 class Timed(Protocol):
-    """A part of the process that has something to do at times, such as injected faults."""
+    """A part that has something to do at times."""
 
-    def on_tick(self, now: Instant) -> None: ...
-    def next_wakeup_s(self, now: Instant) -> float | None: ...
+    def on_tick(self, now: Instant) -> None:
+        """Do what is due, if anything."""
+
+    def next_s(self) -> float:
+        """When that is, on the monotonic clock; infinity for never."""
 
 
 class Timers:
@@ -46,10 +49,9 @@ class Timers:
         self.look_s = -math.inf
         """When to look again: one is due then, or `INTERVAL_S` has passed."""
         self._lose = lose
-        self._requests = parts.requests.in_flight
         self._agreement, self._membership = parts.agreement, parts.membership
-        self._screening, self._anti_entropy = parts.screening, parts.anti_entropy
-        self._reaping, self._strays, self._handoff = parts.reaping, parts.strays, parts.handoff
+        self._requests, self._screening = parts.requests.in_flight, parts.screening
+        self._of_a_trusted_disk = (parts.anti_entropy, parts.reaping, parts.strays, parts.handoff)
         self._shared, self._doubted = parts.replica.shared, parts.replica.doubted
 
     def on_tick(self, now: Instant, *, woken: bool = False) -> None:
@@ -66,36 +68,26 @@ class Timers:
             part.on_tick(now)
         if now.monotonic_s >= self._agreement.next_s:
             self._agreement.on_tick(now, self._membership.liveness.reachable)
-        if self.knows_ring:
-            self._tend_data(now)
+        for part in self._of_data():
+            part.on_tick(now)
         if now.monotonic_s >= self._membership.next_s():
             for peer in self._membership.on_tick(now):
                 self._lose(peer, "silent", now)
             self._shared.nobody_keeps_hints = self._membership.nobody_keeps_hints
 
-    def _tend_data(self, now: Instant) -> None:
-        reachable = self._membership.liveness.reachable
-        self._requests.on_tick(now)
+    def _of_data(self) -> Iterator[Timed]:
+        """The parts that may work with the data now. A screening that ends lets the others in."""
+        if not self.knows_ring:
+            return
+        yield self._requests
         if self._screening.active:
-            self._screening.on_tick(now)
+            yield self._screening
         if not self._screening.active:
-            self._anti_entropy.on_tick(now)
-            self._reaping.on_tick(now)
-            self._strays.on_tick(reachable, now)
-            self._handoff.on_tick(reachable, now)
+            yield from self._of_a_trusted_disk
 
-    def next_s(self, now: Instant) -> float:
-        """When there is something to do next, in monotonic seconds."""
-        due_s = [self._membership.next_s(), self._agreement.next_s]
-        if self.knows_ring:
-            due_s.append(self._requests.next_ms() / 1000)
-            if self._screening.active:
-                due_s.append(self._screening.next_s())
-            else:
-                due_s += [self._anti_entropy.next_s(), self._reaping.next_s(now)]
-                due_s += [self._strays.next_s, self._handoff.next_s()]
-        waits_s = [part.next_wakeup_s(now) for part in self.of_process]
-        due_s += [now.monotonic_s + wait_s for wait_s in waits_s if wait_s is not None]
-        next_s = min(due_s)
+    def next_s(self) -> float:
+        """When there is something to do next, on the monotonic clock."""
+        due_s = [part.next_s() for part in (*self.of_process, *self._of_data())]
+        next_s = min(self._membership.next_s(), self._agreement.next_s, *due_s)
         self.look_s = min(self.look_s, next_s)
         return next_s

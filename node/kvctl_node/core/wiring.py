@@ -16,6 +16,7 @@ from kvctl_node.membership.agreement.agreement import Agreement
 from kvctl_node.membership.agreement.map_chain import MapChain
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.membership.membership import Membership
+from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ownership.topology.addresses import Addresses
 from kvctl_node.ownership.topology.founding import founding_map
 from kvctl_node.ownership.topology.in_force import QuorumDefaults, RingInForce
@@ -88,20 +89,21 @@ class NodeParts:
         outbox.share_telling(len(ring.map.members))
         self.addresses = Addresses(config)
         self.quorum = quorum = QuorumDefaults(config.quorum, config.level)
-        self.handoff = handoff = HintedHandoff(ring, storage, outbox, limits, timing)
+        liveness = PeerLiveness(ring.name, ring.peers(), dead_after_ms=timing.link_dead_after_ms)
+        self.handoff = handoff = HintedHandoff(ring, storage, liveness, outbox, limits, timing)
         merkle = MerkleTree(config.partitions)
         self.replica = replica = Replica(ring, storage, identity, limits, timing, outbox, merkle)
-        self.strays = strays = StrayCopies(ring, replica, handoff, outbox, timing)
+        self.strays = strays = StrayCopies(ring, replica, handoff, liveness, outbox, timing)
         self.membership = Membership(
             config,
             identity,
             storage,
             ring,
+            liveness,
             outbox,
             rng,
             keeps_foreign=lambda: handoff.count > 0 or not strays.is_clean,
         )
-        liveness = self.membership.liveness
         self.filling = filling = Filling(ring, quorum, replica, outbox)
         progress = OwnProgress(replica, filling, handoff, strays)
         self.agreement = Agreement(identity, chain, storage, outbox, rng, progress)

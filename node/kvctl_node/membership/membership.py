@@ -50,6 +50,7 @@ class Membership:
         identity: NodeIdentity,
         storage: StorageEngine,
         ring: RingInForce,
+        liveness: PeerLiveness,
         outbox: Outbox,
         rng: random.Random,
         *,
@@ -63,9 +64,7 @@ class Membership:
         self._keeps_foreign = keeps_foreign
         self._outbox = outbox
         self._rng = rng
-        self.liveness = PeerLiveness(
-            ring.name, ring.peers(), dead_after_ms=timing.link_dead_after_ms
-        )
+        self.liveness = liveness
         """Who can be reached from here."""
         own = Member(member_id(ring.name), generation=identity.generation)
         self.gossip = Gossip(own)

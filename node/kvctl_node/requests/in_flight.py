@@ -69,11 +69,11 @@ class RequestsInFlight:
                 if not request.done:
                     heappush(deadlines, (request.due_ms, request_id))
 
-    def next_ms(self) -> float:
-        """When a deadline may come, in monotonic milliseconds; infinity while nothing waits."""
+    def next_s(self) -> float:
+        """When a deadline may come, on the monotonic clock; infinity while nothing waits."""
         if not self._deadlines:
             return math.inf
-        return (self._deadlines[0][0] // RESOLUTION_MS + 1) * RESOLUTION_MS
+        return (self._deadlines[0][0] // RESOLUTION_MS + 1) * RESOLUTION_MS / 1000
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
         """Requests that wait for a peer that is gone need not wait for their deadline."""

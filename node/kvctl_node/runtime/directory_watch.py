@@ -29,6 +29,6 @@ class DirectoryWatch:
             self._check()
             self._due_s = now.monotonic_s + INTERVAL_S
 
-    def next_wakeup_s(self, now: Instant) -> float:
-        """Seconds until the next look."""
-        return max(0.0, self._due_s - now.monotonic_s)
+    def next_s(self) -> float:
+        """When to look next, on the monotonic clock."""
+        return self._due_s

@@ -138,7 +138,7 @@ class EventLoop:
         if self._core.timers.wanted:
             return 0
         if self._core.timers.has_looked or self._transport.holds_frames:
-            wait_s = self._core.next_wakeup_s(self._clock.now())
+            wait_s = self._core.timers.next_s() - self._clock.now().monotonic_s
         else:
             wait_s = self._core.timers.look_s - self._turn_began.monotonic_s
         if wait_s <= 0.0:

@@ -178,7 +178,7 @@ def test_a_node_without_strays_reads_nothing_to_find_out(monkeypatch: pytest.Mon
     monkeypatch.setattr(cluster.hosts["n1"].storage, "scan", None)
     node.parts.strays.on_new_ring()
     assert not node.parts.strays.is_clean
-    node.parts.strays.on_tick(["n2"], cluster.now)
+    node.parts.strays.on_tick(cluster.now)
     assert node.parts.strays.is_clean
 
 

@@ -128,7 +128,7 @@ def requests_of_any_epoch_are_taken(patch: pytest.MonkeyPatch) -> None:
 @caught_by(steered.former_owners_are_left_with_their_copies)
 def nothing_is_brought_home(patch: pytest.MonkeyPatch) -> None:
     """Former owners keep what they had."""
-    patch.setattr(StrayCopies, "on_tick", lambda self, reachable, now: None)
+    patch.setattr(StrayCopies, "on_tick", lambda self, now: None)
 
 
 @caught_by(steered.a_hint_is_for_somebody_who_gives_the_partition_away)

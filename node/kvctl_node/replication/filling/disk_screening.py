@@ -114,11 +114,6 @@ class DiskScreening:
 
     # ------------------------------------------------------------ time
 
-    def start(self, now: Instant) -> None:
-        """Begin, where there is something to be screened; before the first tick."""
-        if self.active:
-            self.begin()
-
     def begin(self) -> None:
         """The disk is an older one than somebody knows of."""
         self.active = True

@@ -38,6 +38,7 @@ from msgspec import structs
 
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.errors import CorruptRecordError
+from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.ports import Hint, HintedKey, Instant, Record, StorageEngine
 from kvctl_node.ports.outbox import Outbox
@@ -60,12 +61,14 @@ class HintedHandoff:
         self,
         ring: RingInForce,
         storage: StorageEngine,
+        liveness: PeerLiveness,
         outbox: Outbox,
         limits: LimitsConfig,
         timing: TimingConfig,
     ) -> None:
         self._ring = ring
         self._storage = storage
+        self._liveness = liveness
         self._outbox = outbox
         self._limits = limits
         self._timing = timing
@@ -80,8 +83,6 @@ class HintedHandoff:
         dropped, or since this node leaves."""
         self.on_unhinted: Callable[[int, bytes], None] = lambda partition, key: None
         """Told of copies that no hint keeps here any more."""
-        self._reachable: set[str] = set()
-        """Peers, as of the last tick."""
         self.targets = HintTargets(ring)
         for kept in storage.hints.queues():
             queue = self._queue(kept.target)
@@ -218,9 +219,8 @@ class HintedHandoff:
         for queue in self._queues.values():
             queue.talk.wake()
 
-    def on_tick(self, reachable: set[str], now: Instant) -> None:
+    def on_tick(self, now: Instant) -> None:
         """Go on with every target whose time has come."""
-        self._reachable = reachable
         if now.monotonic_s < self.next_s():
             return
         for queue in list(self._queues.values()):
@@ -240,7 +240,7 @@ class HintedHandoff:
         has_new_owners, back_s = True, math.inf
         queue.cursor = 0
         while True:
-            back = nodes & self._reachable
+            back = nodes & self._liveness.reachable
             if not back:
                 back_s = math.inf
             elif back_s == math.inf:
@@ -356,7 +356,7 @@ class HintedHandoff:
         """Whom a hint is for: those who can be reached, and the others."""
         if target[0] != CENTER_MARK:
             return [target], ()
-        centers, reachable = self._ring.centers, self._reachable
+        centers, reachable = self._ring.centers, self._liveness.reachable
         owners = [one for one in self._ring.final[partition] if centers[one] == target[1:]]
         there = [one for one in owners if one in reachable]
         return there, tuple(one for one in owners if one not in reachable)

@@ -19,13 +19,14 @@ that, only what a delivered hint leaves behind is looked at.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
 
 from kvctl_node.config import TimingConfig
 from kvctl_node.config.data_centers import majority
+from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.ports import Instant, Position, Record
 from kvctl_node.ports.outbox import Outbox
@@ -62,6 +63,7 @@ class StrayCopies:
         ring: RingInForce,
         replica: Replica,
         handoff: HintedHandoff,
+        liveness: PeerLiveness,
         outbox: Outbox,
         timing: TimingConfig,
     ) -> None:
@@ -71,7 +73,7 @@ class StrayCopies:
         self._handoff = handoff
         self._outbox = outbox
         self._timing = timing
-        self._reachable: Collection[str] = ()
+        self._liveness = liveness
         self._noted: dict[bytes, int] = {}
         """Key → partition of copies that may be strays."""
         self._cursor: Position | None = None
@@ -91,7 +93,6 @@ class StrayCopies:
         """Whether no stray copy is left here."""
         return self._cursor is None and not (self._noted or self._under_way or self._left)
 
-    @property
     def next_s(self) -> float:
         """When to go on, on the monotonic clock."""
         return self._talk.next_s
@@ -107,9 +108,8 @@ class StrayCopies:
             self._noted[key] = partition
             self._talk.wake()
 
-    def on_tick(self, reachable: Collection[str], now: Instant) -> None:
+    def on_tick(self, now: Instant) -> None:
         """The next few copies, once those before are through."""
-        self._reachable = reachable
         self._talk.on_tick(now)
 
     def _tend(self) -> Story[None]:
@@ -176,7 +176,7 @@ class StrayCopies:
         asked: dict[str, list[bytes]] = {}
         for key, stray in self._under_way.items():
             for owner in self._ring.held[stray.partition]:
-                if owner in self._reachable:
+                if owner in self._liveness.reachable:
                     asked.setdefault(owner, []).append(key)
         lacking = yield from self._ask(asked, with_content=False)
         yield from self._ask(lacking, with_content=True)

@@ -101,7 +101,7 @@ class TombstoneReaping:
             ReapDone: self._talk.on_answer,
         }
 
-    def next_s(self, now: Instant) -> float:
+    def next_s(self) -> float:
         """When there is something to do, on the monotonic clock."""
         return self._talk.next_s
 

@@ -59,6 +59,7 @@ class FaultControl:
         self._record = record
         self._stamp: Stamp = None
         self._look_s = 0.0
+        self._expiry_s = math.inf
 
     # ------------------------------------------------------------ commands
 
@@ -114,10 +115,11 @@ class FaultControl:
             left = [one for one in self._faults.reports() if _expiry_ms(one) > now.wall_ms]
             self._put_in_force(left, "expired")
             self._save_if_possible()
+        self._expiry_s = now.monotonic_s + (self._next_expiry_ms() - now.wall_ms) / 1000
 
-    def next_wakeup_s(self, now: Instant) -> float:
-        """Seconds until a fault expires."""
-        return (self._next_expiry_ms() - now.wall_ms) / 1000
+    def next_s(self) -> float:
+        """When a fault expires, on the monotonic clock, as of the last tick."""
+        return self._expiry_s
 
     def _next_expiry_ms(self) -> float:
         return min(map(_expiry_ms, self._faults.reports()), default=math.inf)

@@ -9,6 +9,7 @@ jitter a slow link keeps the order of its messages.
 from __future__ import annotations
 
 import heapq
+import math
 from collections.abc import Iterator
 
 import msgspec
@@ -49,9 +50,9 @@ class LinkDelays:
         heapq.heappush(self._queue, (due_s, self._sequence, frame))
         return True
 
-    def next_s(self) -> float | None:
-        """When the next frame is due, None if none is held."""
-        return self._queue[0][0] if self._queue else None
+    def next_s(self) -> float:
+        """When the next frame is due; infinity if none is held."""
+        return self._queue[0][0] if self._queue else math.inf
 
     def take_due(self, now_s: float) -> Iterator[HeldFrame]:
         """Give up the frames that are due, in the order they are due."""

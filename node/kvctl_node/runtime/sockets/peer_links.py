@@ -16,6 +16,7 @@ The trace of that is a closed connection that neither came up nor failed in tran
 from __future__ import annotations
 
 import logging
+import math
 import struct
 from collections.abc import Collection, Mapping
 from pathlib import Path
@@ -160,10 +161,9 @@ class PeerLinks:
             else:
                 self._close(name)
 
-    def next_wakeup_s(self, now: Instant) -> float | None:
-        """Seconds until the next try, None if all links were made."""
-        is_settled = self._addresses.specs is self._settled
-        return None if is_settled else self._retry_s - now.monotonic_s
+    def next_s(self) -> float:
+        """When to try again, on the monotonic clock; infinity if all links were made."""
+        return math.inf if self._addresses.specs is self._settled else self._retry_s
 
     def receive_changes(self, ready: Collection[int]) -> list[tuple[str, bool]]:
         """Links that came up (True) or went down (False), as (peer, connected), in order.

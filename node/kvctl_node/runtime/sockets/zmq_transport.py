@@ -249,10 +249,9 @@ class ZmqTransport:
                 self._hand_over(link, held.data, held.messages)
         self.holds_frames = self._delays.bytes > 0
 
-    def next_wakeup_s(self, now: Instant) -> float | None:
-        """Seconds until a delayed frame is due, None if none is."""
-        next_s = self._delays.next_s()
-        return None if next_s is None else next_s - now.monotonic_s
+    def next_s(self) -> float:
+        """When a delayed frame is due, on the monotonic clock."""
+        return self._delays.next_s()
 
     def _send_to_client(self, client: bytes, replies: list[ReplyMessage]) -> None:
         traffic = self.client_traffic

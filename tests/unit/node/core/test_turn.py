@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from unittest.mock import Mock
 
 import pytest
@@ -16,14 +17,14 @@ class TimedPart:
     """A part of the process, due at a time of its own."""
 
     def __init__(self) -> None:
-        self.due_s: float | None = None
+        self.due_s = math.inf
         self.ticks = 0
 
     def on_tick(self, now: Instant) -> None:
         self.ticks += 1
 
-    def next_wakeup_s(self, now: Instant) -> float | None:
-        return None if self.due_s is None else self.due_s - now.monotonic_s
+    def next_s(self) -> float:
+        return self.due_s
 
 
 def looks(timers: Timers, at_s: float) -> bool:
@@ -68,7 +69,7 @@ def test_while_only_puts_and_gets_come_in_timers_are_looked_at_now_and_then(
 
 def test_what_is_due_before_that_is_looked_at_in_time(timers: Timers, part: TimedPart) -> None:
     part.due_s = 100.0 + INTERVAL_S / 4
-    assert timers.next_s(Instant(100.0, 0)) == part.due_s
+    assert timers.next_s() == part.due_s
     assert not looks(timers, 100.0 + INTERVAL_S / 5)
     assert looks(timers, 100.0 + INTERVAL_S / 4)
 

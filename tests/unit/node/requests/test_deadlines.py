@@ -32,7 +32,7 @@ def test_every_deadline_is_told_once_in_time(deadlines, steps):
     now_ms = 0
     for step_ms in [*steps, 10_000]:
         now_ms += step_ms
-        if now_ms >= table.next_ms():
+        if now_ms / 1000 >= table.next_s():
             table.on_tick(Instant(now_ms / 1000, 0))
         late = [one for one in requests if not one.done and one.due_ms + RESOLUTION_MS < now_ms]
         assert not late

@@ -107,11 +107,12 @@ class EchoNode:
         self.trace = trace
         self.outbox = Outbox()
         self.timers = SimpleNamespace(wanted=False, has_looked=True, look_s=0.0)
+        self.timers.next_s = lambda: self.due_s
         self.observer = Observer("n1", self.outbox, ClusterClock(skew_ms=1000))
         self.frames: list[PeerFrame] = []
         self.requests: list[ClientRequest] = []
         self.links: list[tuple[str, bool]] = []
-        self.wakeup_s = 1.0
+        self.due_s = 1.0
 
     def start(self, now: Instant) -> None:
         self.outbox.record("started")
@@ -127,9 +128,6 @@ class EchoNode:
         timers = self.timers
         timers.has_looked, timers.wanted = timers.wanted or not any(arrivals), False
         return now
-
-    def next_wakeup_s(self, now: Instant) -> float:
-        return self.wakeup_s
 
 
 class StandingClock:

@@ -165,10 +165,10 @@ def test_a_failed_commit_at_the_start_sends_nothing(rig: Rig) -> None:
 
 
 def test_the_wait_is_rounded_up_to_the_timer_and_never_negative(rig: Rig) -> None:
-    for wakeup_s, wait_ms in ((0.0101, 11), (0.0001, 1), (0.0, 0), (-5.0, 0), (1.0, 1000)):
-        rig.node.wakeup_s = wakeup_s
+    for due_s, wait_ms in ((0.0101, 11), (0.0001, 1), (0.0, 0), (-5.0, 0), (1.0, 1000)):
+        rig.node.due_s = due_s
         assert rig.loop.wait_ms() == wait_ms
-    rig.node.wakeup_s = float("inf")
+    rig.node.due_s = float("inf")
     assert rig.loop.wait_ms() == WAIT_MAX_S * 1000
 
 
@@ -182,11 +182,11 @@ def test_after_a_turn_that_looked_at_no_timers_one_that_does_comes_soon() -> Non
     assert "maintain" not in rig.trace
     assert rig.loop.wait_ms() == 15
     rig.transport.holds_frames = True
-    assert rig.loop.wait_ms() == 1000, "frames that are held back may be due sooner"
+    assert rig.loop.wait_ms() == 995, "frames that are held back may be due sooner"
     rig.transport.holds_frames = False
     assert not rig.loop.turn(0)
     assert rig.trace[-1] == "maintain"
-    assert rig.loop.wait_ms() == 1000
+    assert rig.loop.wait_ms() == 995
 
 
 def test_housekeeping_that_waits_is_done_in_the_next_turn_which_comes_at_once(rig: Rig) -> None:

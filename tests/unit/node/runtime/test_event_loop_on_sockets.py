@@ -22,7 +22,7 @@ def test_a_signal_ends_the_loop_at_once_and_cleanly(
 ) -> None:
     class SignalledNode(EchoNode):
         def start(self, now: Instant) -> None:
-            self.wakeup_s = 60.0
+            self.due_s = now.monotonic_s + 60.0
             os.kill(os.getpid(), number)
 
     before, storage = signal.getsignal(number), FakeStorage([])

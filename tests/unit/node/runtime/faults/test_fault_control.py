@@ -100,12 +100,13 @@ def test_a_fault_is_kept_when_it_is_answered_and_a_lifted_one_does_not_come_back
 def test_a_fault_is_lifted_by_the_clock_and_stays_lifted(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     rig.set({**CUT, "expires_ms": 5000})
-    assert rig.control.next_wakeup_s(rig.at(2000)) == 3.0
+    rig.control.on_tick(rig.at(2000))
+    assert rig.control.next_s() == rig.now_s + 3.0
     rig.control.on_tick(rig.at(4999))
     assert rig.ids == ["f1"]
     rig.control.on_tick(rig.at(5000))
     assert rig.ids == []
-    assert rig.control.next_wakeup_s(rig.at(5000)) == math.inf
+    assert rig.control.next_s() == math.inf
     assert Rig(tmp_path).ids == []
     assert rig.events[-1] == (
         "fault_lifted",

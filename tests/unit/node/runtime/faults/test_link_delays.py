@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -19,7 +21,7 @@ def test_frames_leave_when_due_earliest_first_and_in_order_among_equals(
     due = [number for number, due_s in enumerate(dues_s) if due_s <= now_s]
     assert left == sorted(due, key=lambda number: (dues_s[number], number))
     waiting = [due_s for due_s in dues_s if due_s > now_s]
-    assert delays.next_s() == min(waiting, default=None)
+    assert delays.next_s() == min(waiting, default=math.inf)
     assert delays.bytes == len(waiting) * (1 + FRAME_OVERHEAD_BYTES)
 
 

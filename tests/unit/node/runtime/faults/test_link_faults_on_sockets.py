@@ -82,11 +82,11 @@ def test_delayed_messages_arrive_in_order_and_not_early_and_what_is_too_much_is_
     assert pair.n1.peer_traffic.dropped["delay_queue_full"] == 1
     clock.at_s = 0.079
     pair.turn()
-    assert pair.n1.next_wakeup_s(clock.now()) == pytest.approx(0.001)
+    assert pair.n1.next_s() == pytest.approx(0.08)
     clock.at_s = 0.08
     wait_until(lambda: len(pair.heard["n2"]) == 3, pair.turn)
     assert pair.heard["n2"] == [1, 2, 3]
-    assert pair.n1.next_wakeup_s(clock.now()) is None
+    assert pair.n1.next_s() == float("inf")
 
 
 def test_a_cut_made_meanwhile_stops_messages_that_are_under_way(pair: Pair) -> None:

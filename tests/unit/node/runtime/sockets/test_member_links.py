@@ -31,7 +31,7 @@ def test_a_joiner_is_linked_once_its_key_is_there_and_dropped_when_it_has_left(
     links = PeerLinks(context, SocketPoll(), config, "n1", load_key(key_path(keys, "n1")), keys)
     links.follow(addresses)
     links.on_tick(at(1.0))
-    assert links.next_wakeup_s(at(1.0)) is None
+    assert links.next_s() == float("inf")
     founding = founding_map(3)
     new = Server("n4", "disk4", host="127.0.0.1", ports=(1, 2, 3))
     plan = make_plan(founding, [*founding.members, new])
@@ -39,11 +39,11 @@ def test_a_joiner_is_linked_once_its_key_is_there_and_dropped_when_it_has_left(
         addresses.follow(cluster_map)
         links.on_tick(at(10.0))
     assert links.by_peer.keys() == {"n2", "n3"}
-    assert links.next_wakeup_s(at(10.0)) == 1.0
+    assert links.next_s() == 11.0
     create_keys(keys, ["n4"])
     links.on_tick(at(11.0))
     assert links.by_peer["n4"].spec.peer_port == 2
-    assert links.next_wakeup_s(at(11.0)) is None
+    assert links.next_s() == float("inf")
 
     links.by_peer["n4"].connected = True
     addresses.follow(cancel(plan.first_map))
@@ -52,6 +52,6 @@ def test_a_joiner_is_linked_once_its_key_is_there_and_dropped_when_it_has_left(
     links.by_peer["n4"].connected = False
     links.on_tick(at(21.0))
     assert links.by_peer.keys() == {"n2", "n3"}
-    assert links.next_wakeup_s(at(21.0)) is None
+    assert links.next_s() == float("inf")
     links.close()
     context.term()
