@@ -145,15 +145,14 @@ class RequestCoordinator(ABC):
         latest_ms = now.wall_ms + here.timing.replica_timeout_ms
         self.deadline_ms = deadline_ms if deadline_ms < latest_ms else latest_ms
         """On the wall clock, as the other nodes are told."""
-        self.began_s = now.monotonic_s
-        self.began_wall_ms = now.wall_ms
+        self.began = now
         self.answered = False
         self.done = False
 
     @property
     def due_ms(self) -> int:
         """The deadline on the monotonic clock, which no step of the wall clock moves."""
-        return int(self.began_s * 1000) + self.deadline_ms - self.began_wall_ms
+        return int(self.began.monotonic_s * 1000) + self.deadline_ms - self.began.wall_ms
 
     def is_over(self, now: Instant) -> bool:
         """Whether the deadline has passed."""

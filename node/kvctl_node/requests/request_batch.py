@@ -98,7 +98,6 @@ class RequestBatch(RequestCoordinator, Generic[Request, Done]):
         self._defaults, self._default_mode = here.quorum.config, int(here.quorum.mode)
         """What these requests started with, whatever the node is told later."""
         self.slots = slots
-        self._began = now
         requests, partitions, done_here, _ = zip(*members, strict=True)
         self._requests: Sequence[Request] = requests
         self._partitions: Sequence[int] = partitions

@@ -119,7 +119,7 @@ class Routing:
             coordinator: RequestCoordinator
             if type(request) is ClientPut:
                 put = coordinator = PutCoordinator(here, request, partition, slots, origin, now)
-                if here.liveness.expected and put.is_hopeless:
+                if here.liveness.expected and put.counted.is_missed:
                     refusal = put.too_few_reachable()
                     coordinator = WaitingPut(here, request, origin, now, refusal)
             else:

@@ -64,7 +64,7 @@ class GetBatch(RequestBatch[ClientGet, Record]):
         request = msgspec.structs.replace(request, r=r, mode=self._default_mode)
         origin = Origin(self.origin.client, request.id)
         one = GetCoordinator(
-            self.here, request, self._partitions[at], self.slots, origin, self._began
+            self.here, request, self._partitions[at], self.slots, origin, self.began
         )
         one.go_on(self._done_here[at], self._quorum, answered=self.answered)
         return one

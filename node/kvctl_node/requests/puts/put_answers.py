@@ -8,6 +8,8 @@ earlier attempt, calls the request `indeterminate`.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from kvctl_node.causality.causal_context import (
     fold_dot,
     fold_gaps,
@@ -36,17 +38,21 @@ def put_done(
     slots: Slots,
 ) -> PutDone:
     """W replicas have it."""
-    stand_ins = slots.stand_ins
     return PutDone(
         request_id,
         encode_context(minted.answer),
         minted.versions,
         coordinator,
         tuple(acked),
-        {node: stand_ins[node] for node in acked if node in stand_ins} if stand_ins else {},
+        _stand_ins(slots, acked) if slots.degraded else {},
         slots.degraded,
         _keepers(slots, coordinator) if slots.degraded else {},
     )
+
+
+def _stand_ins(slots: Slots, acked: Sequence[str]) -> dict[str, str]:
+    """Stand-in that has acknowledged → the owner for whom."""
+    return {node: slots.stand_ins[node] for node in acked if node in slots.stand_ins}
 
 
 def _keepers(slots: Slots, coordinator: str) -> dict[str, str]:
@@ -64,7 +70,7 @@ def tell_written(
     outbox: Outbox,
     request: ClientPut,
     minted: Minted,
-    done: PutDone,
+    acked: Sequence[str],
     slots: Slots,
     *,
     is_sure: bool = True,
@@ -82,9 +88,9 @@ def tell_written(
         dot=fold_dot(minted.dot, seen),
         version=fold_version(seen),
         **({"unseen": fold_gaps(seen)} if seen.detached else {}),
-        siblings=done.siblings,
-        acked=done.acked,
-        hinted=done.hinted,
+        siblings=minted.versions,
+        acked=tuple(acked),
+        hinted=_stand_ins(slots, acked),
         **({"away": slots.away} if slots.degraded else {}),
         **({} if is_sure else {"sure": False}),
     )

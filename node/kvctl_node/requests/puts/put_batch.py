@@ -80,7 +80,7 @@ class PutBatch(RequestBatch[ClientPut, Stored]):
         owners = here.ring.map.owners
         for request, partition in zip(self._requests, self._partitions, strict=True):
             missing = tuple([one for one in owners[partition] if one not in there])
-            keep_hints_here(here, missing, partition, request.key, self._began)
+            keep_hints_here(here, missing, partition, request.key, self.began)
 
     def _answer_all(self, acked: tuple[str, ...]) -> None:
         """Those that were minted together, as new keys are, have one context and share a reply."""
@@ -108,15 +108,13 @@ class PutBatch(RequestBatch[ClientPut, Stored]):
 
     def _tell_some(self, acked: tuple[str, ...]) -> None:
         """Of the first few writes, unless there were many just now."""
-        outbox, began_s = self.here.outbox, self._began.monotonic_s
+        outbox, began_s = self.here.outbox, self.began.monotonic_s
         for at, (request, stored) in enumerate(zip(self._requests, self._done_here, strict=True)):
             if at in self._apart:
                 continue
             if not outbox.may_tell(began_s):
                 break
-            minted = stored.minted
-            done = PutDone(request.id, b"", minted.versions, self.here.name, acked)
-            tell_written(outbox, request, minted, done, self.slots)
+            tell_written(outbox, request, stored.minted, acked, self.slots)
 
     def _consider(self) -> None:
         super()._consider()
@@ -140,7 +138,7 @@ class PutBatch(RequestBatch[ClientPut, Stored]):
         request = msgspec.structs.replace(request, w=w, mode=self._default_mode)
         origin = Origin(self.origin.client, request.id)
         one = PutCoordinator(
-            self.here, request, self._partitions[at], self.slots, origin, self._began
+            self.here, request, self._partitions[at], self.slots, origin, self.began
         )
         stored = self._done_here[at]
         one.go_on(stored.minted, stored.before, self._quorum, answered=self.answered)

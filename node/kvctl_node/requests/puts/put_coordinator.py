@@ -106,7 +106,7 @@ class PutCoordinator(RequestCoordinator):
 
     def start(self, now: Instant) -> None:
         here, request = self.here, self._request
-        if self.is_hopeless:
+        if self._quorum.is_missed:
             self.refuse(self.too_few_reachable())
             return
         if not here.storage.accepts_writes():
@@ -136,13 +136,8 @@ class PutCoordinator(RequestCoordinator):
             self._reporting, self._before = True, copy.stored
             self._replicate_new(None, now, copy)
 
-    @property
-    def is_hopeless(self) -> bool:
-        """Whether it cannot even begin, since too few can be reached."""
-        return self._quorum.is_missed
-
     def too_few_reachable(self) -> Failed:
-        """Why it cannot begin."""
+        """Why it cannot begin, if its quorum is missed from the start."""
         return put_answers.too_few_reachable(self.origin.request_id, self._slots, self._w)
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
@@ -373,7 +368,7 @@ class PutCoordinator(RequestCoordinator):
             self._replicate_again(minted, now)
         elif applied is not None:
             self._fail_replicating()
-        elif older := found_before(reports, self.began_wall_ms):
+        elif older := found_before(reports, self.began.wall_ms):
             self._older = older
             here.replica.adopt(self._partition, request.key, known, reports.recent)
             self._wait_for_successor(now)
@@ -409,7 +404,7 @@ class PutCoordinator(RequestCoordinator):
     def answer(self, reply: ClientReply) -> None:
         super().answer(reply)
         if type(reply) is PutDone:
-            self._tell_written(reply, is_sure=True)
+            self._tell_written(is_sure=True)
             return
         is_unsure = put_answers.is_unsure(reply)
         if is_unsure or self.origin.stored:
@@ -417,12 +412,12 @@ class PutCoordinator(RequestCoordinator):
             place = (self.here.replica, self._partition, request.key)
             remember_unanswered(*place, (request.client, request.sequence))
         if is_unsure and self._prior is None:
-            self._tell_written(self._success(), is_sure=False)
+            self._tell_written(is_sure=False)
 
-    def _tell_written(self, done: PutDone, *, is_sure: bool) -> None:
-        outbox, minted = self.here.outbox, self._minted
-        if outbox.may_tell(self.began_s):
-            tell_written(outbox, self._request, minted, done, self._slots, is_sure=is_sure)
+    def _tell_written(self, *, is_sure: bool) -> None:
+        outbox, acked = self.here.outbox, self._quorum.acked
+        if outbox.may_tell(self.began.monotonic_s):
+            tell_written(outbox, self._request, self._minted, acked, self._slots, is_sure=is_sure)
 
     def _success(self) -> PutDone:
         return put_answers.put_done(

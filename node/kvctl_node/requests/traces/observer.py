@@ -74,7 +74,7 @@ class Request(Protocol):
 
     id: int
     size: int
-    began_s: float
+    began: Instant
     done: bool
 
     @property
@@ -208,11 +208,11 @@ class Observer:
         """A request was answered; None: several, together."""
         subject = request.subject()
         if self.watched and reply is not None and request.is_operation:
-            self._operations.on_answer(subject, request.began_s, reply)
+            self._operations.on_answer(subject, request.began.monotonic_s, reply)
         if subject is None or not self._is_noted(request.id):
             return
         own_id = request_span(self._name, request.id)
-        span = self._span(f"coordinate {subject.op}", own_id, "", Instant(request.began_s, 0))
+        span = self._span(f"coordinate {subject.op}", own_id, "", request.began)
         if request.id & TRACED:
             span.parent = request_span(*request.asker)
             span.asked = self._asked_of(own_id)
