@@ -118,6 +118,7 @@ def keep_house(engine: SqliteStorageEngine, until: Callable[[], bool]) -> None:
     deadline_s = time.monotonic() + WAIT_S
     while engine.maintain() or not until():
         assert time.monotonic() < deadline_s, engine.stats()
+        time.sleep(0.001)  # a loop that spins keeps the interpreter from the background threads
 
 
 def flush(engine: SqliteStorageEngine, times: int) -> None:

@@ -85,7 +85,10 @@ def test_events_are_for_holders_of_the_clients_key(cluster: Cluster) -> None:
     assert heard[0] == "client"
 
 
-def test_a_node_whose_key_came_later_is_let_in(cluster: Cluster) -> None:
+def test_a_node_whose_key_came_later_is_let_in(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(authenticator, "REREAD_INTERVAL_S", 0.0)
     n1 = cluster.serve("n1")
     key_path(cluster.keys, "n2").unlink()
     create_keys(cluster.keys, ["n2"])

@@ -1,0 +1,10 @@
+"""Background work that failed is tried again at once: no test waits for the pause."""
+
+import pytest
+
+from kvctl_node.storage.background import threads
+
+
+@pytest.fixture(autouse=True)
+def short_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(threads, "RETRY_S", 0.01)
