@@ -109,10 +109,6 @@ class CorruptRecordError(StorageError):
     kind = "corrupt"
 
 
-class RebuildingError(CorruptRecordError):
-    """A key is missing on a node that is rebuilding its disk: *not* proof of absence."""
-
-
 class DataDirectoryError(StorageError):
     """The data directory is in use, unreadable, another node's, or of another format."""
 

@@ -106,6 +106,15 @@ def test_a_comparison_that_was_under_way_when_the_copy_was_damaged_again_proves_
     assert sorted(values(cluster.get("n2", "k", r=1))) == ["older", "v3"]
 
 
+def test_a_scan_needs_r_owners_without_doubt_in_each_partition_and_not_in_all():
+    cluster = VirtualCluster(3)
+    cluster.tap = lambda sender, receiver, message: not isinstance(message, MerkleReply)
+    for name, key in (("n1", "a"), ("n2", "b")):
+        cluster.put("n3", key, "v", w=3)
+        doubted(cluster, name).add(key.encode())
+    assert sorted(key for key, _ in cluster.scan("n3").entries) == [b"a", b"b"]
+
+
 def test_two_damaged_replicas_do_not_prove_each_other():
     cluster = VirtualCluster(3, r=1, w=3)
     cluster.put("n2", "k", "v2")

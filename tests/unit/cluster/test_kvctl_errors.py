@@ -21,7 +21,6 @@ ProtocolError           protocol        74
 StorageError            storage         74
 StorageFullError        disk_full       74
 CorruptRecordError      corrupt         74
-RebuildingError         rebuilding      74
 DataDirectoryError      data_directory  74
 DataFormatError         data_format     74
 DirectoryGoneError      directory_gone  74

@@ -83,9 +83,7 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
 
     def _unproven_of(self, pair: PairTree) -> set[int]:
         """Shared partitions of which this node may lack something, or cannot read something."""
-        replica = self.replica
-        doubted = {self.ring.map.partition_of(key) for key in replica.doubted.keys}
-        return {*pair.damaged, *(replica.unproven | doubted).intersection(pair.partitions)}
+        return {*pair.damaged, *self.replica.partitions_in_doubt().intersection(pair.partitions)}
 
     def on_merkle_keys(self, sender: str, message: MerkleKeys, now: Instant) -> None:
         """Say which keys differ: those listed, and those of the page the asker does not have."""

@@ -159,10 +159,9 @@ class Filling:
         One that never answers, or that cannot vouch for anything, must not keep out the others.
         """
         ring = self._ring
-        doubted = set(map(ring.map.partition_of, self._replica.doubted.keys))
         missing = {
             owner
-            for partition in self._replica.unproven | self.moving | doubted
+            for partition in self._replica.partitions_in_doubt() | self.moving
             for owner in set(ring.map.owners[partition]) - self._whole(partition)
         } - {ring.name}
         told = Counter(ring.to_compare[partition] for partition in self.moving)

@@ -133,6 +133,10 @@ class Replica:
         """
         return not (self.unproven or self.doubted.keys)
 
+    def partitions_in_doubt(self) -> set[int]:
+        """Those of which something may be missing here after a loss: all of it, or single keys."""
+        return self.unproven.union(map(self._ring.map.partition_of, self.doubted.keys))
+
     def readable(self, partition: int, key: bytes) -> Record | None:
         """The copy, or None if there is none or it is damaged: a repair treats both the same."""
         try:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from kvctl_node.errors import RebuildingError
 from kvctl_node.ownership.ring.key_hash import partition_of
 from kvctl_node.ports import Position
 from kvctl_node.replication.replica.copies import Replica
@@ -31,8 +30,6 @@ def read_range(
     `conflicts_only` it may leave out keys whose copy has no siblings.
     Raises `CorruptRecordError`.
     """
-    if replica.doubted:
-        raise RebuildingError("this node has not got back all of what it once held.")
     if conflicts_only and len(replica.conflicted) <= CONFLICTS_SORTED_MAX:
         return _read_conflicts(replica, start, partitions, prefix, limit)
     page = replica.storage.scan(
@@ -72,5 +69,5 @@ def _read_conflicts(
 
 def unproven_until(replica: Replica, after: Position | None) -> tuple[int, ...]:
     """The partitions up to that place of which this node may lack something."""
-    unproven = sorted(replica.unproven)
+    unproven = sorted(replica.partitions_in_doubt())
     return tuple(one for one in unproven if after is None or one <= after.partition)
