@@ -81,13 +81,16 @@ class RotatingFile:
             view = view[written:]
 
     def _rotate(self) -> None:
-        self.close()
-        for number in range(self._files_kept - 1, 0, -1):
-            older = self._numbered(number)
-            if older.exists():
-                older.replace(self._numbered(number + 1))
-        self._path.replace(self._numbered(1))
+        """The file may be gone: somebody removed it, or the last try could not make a new one."""
+        if self._path.exists():
+            for number in range(self._files_kept - 1, 0, -1):
+                older = self._numbered(number)
+                if older.exists():
+                    older.replace(self._numbered(number + 1))
+            self._path.replace(self._numbered(1))
+        full = self._descriptor
         self._open()
+        os.close(full)
 
     def _numbered(self, number: int) -> Path:
         return self._path.with_name(f"{self._path.name}.{number}")

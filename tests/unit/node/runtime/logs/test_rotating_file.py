@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -61,3 +62,20 @@ def test_the_line_after_a_torn_one_begins_afresh(
     file.append(b"whole line\n")
     file.close()
     assert path.read_bytes() == b"tor\nwhole line\n"
+
+
+@pytest.mark.parametrize("was_removed", [False, True])
+def test_a_new_file_is_begun_as_soon_as_it_can_be(tmp_path: Path, was_removed: bool) -> None:
+    """The disk is too full for another file, and somebody may remove the log to make room."""
+    path = tmp_path / "log"
+    file = RotatingFile(path, bytes_max=4, files_kept=2)
+    file.append(b"one\n")
+    if was_removed:
+        path.unlink()
+    with mock.patch("os.open", side_effect=OSError(errno.ENOSPC, "No space left on device")):
+        for _ in range(3):
+            file.append_if_possible(b"two\n")
+    file.append(b"six\n")
+    file.close()
+    kept = {} if was_removed else {"log.1": b"one\n"}
+    assert {one.name: one.read_bytes() for one in tmp_path.iterdir()} == {"log": b"six\n", **kept}
