@@ -33,7 +33,7 @@ from kvctl_node.errors import InvalidRequestError
 
 
 class MergeFailedError(KvctlError):
-    """The command given to `--merge` ended with an error; nothing was written."""
+    """The command given to `--merge` made no value; nothing was written."""
 
     exit_code = ExitCode.NO
 
@@ -148,9 +148,10 @@ def merged(key: str, versions: Iterable[Mapping[str, object]], command_line: str
     merged = subprocess.run(command_line, shell=True, input=lines, capture_output=True, check=False)
     if merged.stderr:
         print_error_lines(merged.stderr.decode("utf-8", "surrogateescape"))
-    if merged.returncode != 0:
+    if merged.returncode or not merged.stdout:  # `mistyped | cat` ends with 0
+        what = f"ended with {merged.returncode}" if merged.returncode else "printed nothing"
         raise MergeFailedError(
-            f"the merge command ended with {merged.returncode}; nothing was written.",
+            f"the merge command {what}; nothing was written.",
             hint="it gets one JSON object per version on stdin and prints the merged value.",
         )
     return merged.stdout
