@@ -53,7 +53,7 @@ class ExplanationDocument(Document, kw_only=True):
 
 
 class GetDocument(Document, kw_only=True):
-    """`kvctl get` and the lines of `kvctl scan`."""
+    """`kvctl get`, the lines of `kvctl scan`, and a `kvctl resolve` that writes nothing."""
 
     key: str
     found: bool

@@ -112,6 +112,8 @@ def resolve(
         if not found.found:
             raise KeyNotFoundError(f"{found.text} is not found.")
         if len(found.siblings) == 1:
+            if run.out.is_json:
+                run.out.json_line(found.to_json())
             run.out.note(f"{found.text} has one version; there is nothing to resolve.")
             return ExitCode.DONE
         if pick is not None:

@@ -103,6 +103,8 @@ def test_a_value_is_its_bytes_and_json_is_printed_whatever_was_found(
         outcome = kvctl("get", key, "-o", "json")
         assert (outcome.code, outcome.error["code"], outcome.error["kind"]) == (code, code, kind)
         assert outcome.document == store.get(key).to_json()
+    for key in ("k", "two"):
+        assert kvctl("resolve", key, "-o", "json").document == store.get(key).to_json()
 
 
 def test_options_of_a_get_reach_the_client(kvctl: Command, store: FakeClient) -> None:
