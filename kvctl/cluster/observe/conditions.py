@@ -143,10 +143,15 @@ def missing_for_hints(nodes: NodeCommands) -> str:
 
 
 def missing_for_seen(nodes: NodeCommands, member: str, belief: str) -> str:
-    """Every other node that answers has this belief of the member."""
+    """Every other node that answers has this belief of the member.
+
+    Raises `InvalidRequestError` for a name that neither the cluster nor any of them knows.
+    """
     rows = nodes.told(GOSSIP, [name for name in nodes.names if name != member])
     if not rows:
         return "no other node answers"
+    if not any(member in row for row in rows.values()):
+        check_names(nodes.names, [member])
     others = {name: _state_in(row, member) for name, row in rows.items()}
     wrong = [f"{name} sees it {state}" for name, state in others.items() if state != belief]
     return ", ".join(wrong)

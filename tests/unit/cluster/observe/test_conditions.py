@@ -172,6 +172,8 @@ def test_seen_asks_every_other_node_that_lives_and_not_the_one_it_is_about(
 def test_a_node_is_seen_left_though_the_cluster_lists_it_no_more() -> None:
     left = {name: {"n9": views(n1={"n3": "left"})["n1"]["n3"]} for name in NAMES}
     assert missing("seen n9=left", gossip=left) == ""
+    with pytest.raises(InvalidRequestError, match="there is no node 'n8'"):
+        missing("seen n8=left", gossip=left)
 
 
 @pytest.mark.parametrize(
