@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import sys
 from typing import Annotated
 from urllib.parse import quote
@@ -31,6 +32,9 @@ def execute(
     directory, config = run.open_cluster()
     sys.stdout.flush()
     try:
+        # Python ignores these, and the command would inherit that. A handler is not inherited.
+        for number in (signal.SIGPIPE, signal.SIGXFSZ):
+            signal.signal(number, lambda *_: None)
         os.execvpe(words[0], words, {**os.environ, **environment_of(directory)})
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else str(error)

@@ -38,7 +38,7 @@ def test_the_program_finds_the_cluster_and_its_gateway(
 
 def test_exit_code_and_signals_are_those_of_the_program(shop: ClusterDirectory) -> None:
     assert execute("sh", "-c", "exit 7").returncode == 7
-    assert execute("sh", "-c", "kill -TERM $$").returncode == -signal.SIGTERM
+    assert execute("sh", "-c", "kill -PIPE $$").returncode == -signal.SIGPIPE
 
 
 def test_a_program_that_is_not_there_is_named(kvctl: Command, shop: ClusterDirectory) -> None:
