@@ -17,6 +17,7 @@ from kvctl.cli.commands.observe.monitoring.scrape_server import (
 )
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import refuse_together
+from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.observe.open_metrics import (
     CLUSTER_METRICS,
     COUNTER,
@@ -72,20 +73,21 @@ def metrics(
     elif listen is not None:
         _serve(run, listen)
     else:
-        run.out.content(_collect(run, TextFormat.OPEN_METRICS).encode())
+        run.out.content(_collect(run, run.cluster(), TextFormat.OPEN_METRICS).encode())
 
 
-def _collect(run: Invocation, form: TextFormat, patience_s: float = inf) -> str:
+def _collect(run: Invocation, cluster: Cluster, form: TextFormat, patience_s: float = inf) -> str:
     timeout_s = min(run.options.timeout or METRICS_TIMEOUT_S, patience_s)
-    return exposition(run.cluster().status(timeout_s=timeout_s), form)
+    return exposition(cluster.status(timeout_s=timeout_s), form)
 
 
 def _serve(run: Invocation, address: str) -> None:
     """Until interrupted. A cluster that is stopped meanwhile has nodes that are down."""
     host, port = parse_address(address)
-    allow_connections(CONNECTIONS_MAX, client_files(len(run.open_cluster()[1].nodes)))
+    cluster = run.cluster()
+    allow_connections(CONNECTIONS_MAX, client_files(len(cluster.nodes)))
     try:
-        server = ScrapeServer(host, port, partial(_collect, run))
+        server = ScrapeServer(host, port, partial(_collect, run, cluster))
     except (UnicodeError, OSError) as error:
         if isinstance(error, UnicodeError | gaierror) or error.errno == EADDRNOTAVAIL:
             raise InvalidRequestError(

@@ -226,6 +226,18 @@ def test_a_cluster_that_is_gone_is_an_error_with_its_reason(serve: Serve) -> Non
     assert (response.status, text) == (503, "there is no cluster.\n")
 
 
+def test_the_cluster_that_is_served_stays_the_same_when_another_is_made(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def scrape_later(server: ScrapeServer, poll_interval: float) -> None:
+        make_cluster("default")
+        assert b'cluster="shop"' in server.collect(TextFormat.PROMETHEUS, inf)
+
+    make_cluster("shop")
+    monkeypatch.setattr(ScrapeServer, "serve_forever", scrape_later)
+    assert kvctl("metrics", "--listen", ":0").code == 0
+
+
 def test_an_address_may_leave_out_the_host() -> None:
     assert parse_address(":9464") == parse_address("9464") == ("127.0.0.1", 9464)
     assert parse_address("0.0.0.0:1") == ("0.0.0.0", 1)
