@@ -23,7 +23,8 @@ _QUOTED_OR_COMMAND = re.compile(
 )
 
 
-_JSON = re.compile(r"(?:\A|\0)(?:-o|--output)[\0=]?jsonl?(?:\0|\Z)")
+_FORMAT = re.compile(r"(?:\A|\0)(?:-[fq]*o|--output)[\0=]?([a-z]+)(?=\0|\Z)")
+"""`-o json`, also behind flags of one letter: `-qo json`."""
 
 
 def command_words(
@@ -76,4 +77,4 @@ def for_cluster(text: str, cluster: str | None, known: Sequence[str]) -> str:
 def wants_json(words: Sequence[str]) -> bool:
     """Whether the command line asks for JSON. It is not parsed, since it may be invalid."""
     options = list(words)[: words.index("--") if "--" in words else None]
-    return _JSON.search("\0".join(options)) is not None
+    return _FORMAT.findall("\0".join(options))[-1:] in (["json"], ["jsonl"])
