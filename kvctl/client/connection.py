@@ -18,16 +18,21 @@ All requests queued in one pass travel in one frame: `flush` sends what there is
 from __future__ import annotations
 
 import struct
+from collections.abc import Callable, Sequence
 from enum import IntEnum
 
 import zmq
 
 from kvctl.client.node_sockets import NodeSockets, Socket
 from kvctl.client.request import Pending
-from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX
-from kvctl_node.protocol.codec import encode_frame
+from kvctl_node.errors import ConfigError
+from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX, PutsDone, ReplyMessage
+from kvctl_node.protocol.codec import decode_replies, encode_frame
+from kvctl_node.runtime.sockets.socket_poll import TO_READ_OR_SEND, SocketPoll
 
-_EVENTS, _POLLOUT = int(zmq.EVENTS), int(zmq.POLLOUT)
+# Plain integers: comparing with a member of an enum costs as much as a frame does.
+_NOBLOCK, _EVENTS = int(zmq.NOBLOCK), int(zmq.EVENTS)
+_POLLIN, _POLLOUT = int(zmq.POLLIN), int(zmq.POLLOUT)
 _HANDSHAKE_FAILED = (
     zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
     | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
@@ -50,12 +55,30 @@ class ConnectionState(IntEnum):
     BROKEN = 3
 
 
+class Wiring:
+    """What the connections of one client share: one poll waits for all of them."""
+
+    def __init__(
+        self, sockets: NodeSockets, frame_bytes_max: int, on_health: Callable[[], None]
+    ) -> None:
+        """`on_health` is called whenever a connection may have become healthy, or ceased to be."""
+        self.sockets = sockets
+        self.frame_bytes_max = frame_bytes_max
+        self.on_health = on_health
+        self.poll = SocketPoll(forks=True)
+        self.by_descriptor: dict[int, Connection] = {}
+        """Of the sockets, and of their monitors."""
+
+    def begin_anew(self) -> None:
+        """In a forked child: the sockets are the parent's."""
+        self.sockets.begin_anew()
+        self.poll, self.by_descriptor = SocketPoll(forks=True), {}
+
+
 class Connection:
     """A socket to one node, at most one at a time. Times are monotonic seconds."""
 
-    def __init__(
-        self, name: str, endpoint: str, sockets: NodeSockets, frame_bytes_max: int
-    ) -> None:
+    def __init__(self, name: str, endpoint: str, wiring: Wiring) -> None:
         self.name = name
         self.endpoint = endpoint
         self.state = ConnectionState.IDLE
@@ -79,8 +102,7 @@ class Connection:
         """Whether the handshake is to be done yet, or there was no room."""
         self.socket: Socket | None = None
         self.monitor: Socket | None = None
-        self._sockets = sockets
-        self._frame_bytes_max = frame_bytes_max
+        self._wiring = wiring
 
     @property
     def healthy(self) -> bool:
@@ -92,21 +114,32 @@ class Connection:
         """How many requests this node has, or is going to get, and has not answered, about."""
         return self.under_way + len(self.unsent)
 
-    def open(self, now: float) -> tuple[Socket, Socket]:
-        """Begin to connect; the socket and its monitor. Raises `ConfigError` if the keys cannot be
-        read."""
+    def open(self, now: float) -> bool:
+        """Begin to connect; False when that is not possible, because a key is missing."""
         assert self.socket is None
-        socket = self._sockets.open(self.name)
-        self.monitor = self._sockets.monitor(socket, _CLOSED_EVENTS)
+        wiring = self._wiring
+        try:
+            socket = wiring.sockets.open(self.name)
+        except ConfigError:
+            self.close(now, "has no readable key here")
+            return False
+        self.monitor = wiring.sockets.monitor(socket, _CLOSED_EVENTS)
         socket.connect(self.endpoint)
         self.socket, self.waits_to_send = socket, True
         self._change(ConnectionState.CONNECTING, now)
-        return socket, self.monitor
+        self.descriptor = wiring.poll.add_socket(socket, TO_READ_OR_SEND)
+        wiring.by_descriptor[self.descriptor] = self
+        wiring.by_descriptor[wiring.poll.add_socket(self.monitor)] = self
+        return True
 
     def close(self, now: float, failure: str = "") -> None:
         """Close the socket; what was sent and not answered stays undecided."""
         if self.socket is not None:
-            self._sockets.close(self.socket)
+            wiring = self._wiring
+            for descriptor in [at for at, one in wiring.by_descriptor.items() if one is self]:
+                del wiring.by_descriptor[descriptor]
+                wiring.poll.remove(descriptor)
+            wiring.sockets.close(self.socket)
         self.socket = self.monitor = None
         self.under_way = 0
         self.silent = False
@@ -117,16 +150,40 @@ class Connection:
         """The handshake is done: requests can be sent."""
         self._change(ConnectionState.READY, now)
 
-    def has_room(self) -> bool:
-        """Whether the socket takes requests: for the first time after the handshake, or again."""
-        return self.socket is not None and bool(int(self.socket.get(_EVENTS)) & _POLLOUT)
+    def note_silence(self) -> None:
+        """A request got no answer in time."""
+        if self.healthy:
+            self.silent = True
+            self._wiring.on_health()
+
+    def flush_if_room(self, now: float) -> None:
+        """Send if the socket takes requests: for the first time after the handshake, or again."""
+        if self.socket is not None and int(self.socket.get(_EVENTS)) & _POLLOUT:
+            self.waits_to_send = False
+            self._wiring.poll.watch_for(self.descriptor)
+            if self.state is ConnectionState.CONNECTING:
+                self.ready(now)
+            self.flush()
+
+    def receive(self) -> Sequence[ReplyMessage] | None:
+        """The replies in the next frame; None if none waits. Raises `ProtocolError`. HOT PATH."""
+        if self.socket is None or not int(self.socket.get(_EVENTS)) & _POLLIN:
+            return None
+        replies = decode_replies(self.socket.recv(_NOBLOCK))
+        if self.silent:
+            self.silent = False
+            self._wiring.on_health()
+        answers = sum([len(one.ids) if type(one) is PutsDone else 1 for one in replies])
+        # Not below zero: an answer to an attempt that was given up is counted off already.
+        self.under_way = max(0, self.under_way - answers)
+        return replies
 
     def read_monitor(self) -> str:
         """Why the socket broke, for people, "" if it did not. The caller closes it."""
         failure = ""
         while self.monitor is not None:
             try:
-                frames = self.monitor.recv_multipart(zmq.NOBLOCK)
+                frames = self.monitor.recv_multipart(_NOBLOCK)
             except zmq.Again:
                 break
             event, _ = _EVENT.unpack(frames[0])
@@ -143,35 +200,33 @@ class Connection:
         """
         return self.under_way >= GATHER_FROM and len(self.unsent) < self.under_way
 
-    def flush(self) -> bool:
-        """Send what is unsent; False when the socket takes no more for now."""
-        if self.socket is None:
-            return False
+    def flush(self) -> None:
+        """Send what is unsent, as far as the socket takes it."""
+        assert self.socket is not None
         while self.unsent:
             taken = self._fitting()
             frame = encode_frame([pending.request for pending in self.unsent[:taken]])
             try:
-                self.socket.send(frame, zmq.NOBLOCK)
-            except zmq.Again:
-                return False
+                self.socket.send(frame, _NOBLOCK)
+            except zmq.Again:  # the other side is gone (the monitor will say so), or has no room
+                self.waits_to_send = True
+                self._wiring.poll.watch_for(self.descriptor, TO_READ_OR_SEND)
+                break
             self.under_way += taken
-            if taken == len(self.unsent):
-                self.unsent = []
-            else:
-                del self.unsent[:taken]
-        return True
+            del self.unsent[:taken]
+        self._wiring.poll.ask_again(self.descriptor)
 
     def _fitting(self) -> int:
         """How many of the unsent requests go into one frame: at least one."""
-        unsent = self.unsent
+        unsent, bytes_max = self.unsent, self._wiring.frame_bytes_max
         count = min(len(unsent), MESSAGES_PER_FRAME_MAX)
         total = count * _MESSAGE_OVERHEAD_BYTES + sum([one.content_bytes for one in unsent])
-        if total <= self._frame_bytes_max:
+        if total <= bytes_max:
             return count
         total = 0
         for index, pending in enumerate(unsent[:count]):
             total += pending.content_bytes + _MESSAGE_OVERHEAD_BYTES
-            if total > self._frame_bytes_max:
+            if total > bytes_max:
                 return max(index, 1)
         return count
 
@@ -185,3 +240,4 @@ class Connection:
     def _change(self, state: ConnectionState, now: float) -> None:
         self.state = state
         self.changed_at = now
+        self._wiring.on_health()

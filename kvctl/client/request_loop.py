@@ -27,10 +27,8 @@ from collections import deque
 from collections.abc import Callable
 from threading import get_ident
 
-import zmq
-
 from kvctl.client.client_clock import ClientClock, monotonic
-from kvctl.client.connection import Connection, ConnectionState
+from kvctl.client.connection import Connection, ConnectionState, Wiring
 from kvctl.client.node_sockets import NodeSockets
 from kvctl.client.ownership import error_of_second_user
 from kvctl.client.request import (
@@ -43,27 +41,16 @@ from kvctl.client.request import (
 from kvctl.client.routing import CONNECT_PATIENCE_S, CROWDED_FROM, FAILED_BEFORE, Router
 from kvctl.client.upkeep import Upkeep
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import (
-    ConfigError,
-    FailureKind,
-    InvalidRequestError,
-    ProtocolError,
-    StoreError,
-)
+from kvctl_node.errors import FailureKind, InvalidRequestError, ProtocolError, StoreError
 from kvctl_node.protocol.client_messages import ClientReply, Failed, PutsDone
-from kvctl_node.protocol.codec import decode_replies
-from kvctl_node.runtime.sockets.socket_poll import TO_READ_OR_SEND, SocketPoll
 
 SWEEP_INTERVAL_S = 0.05
 REFUSALS_MAX = 5
 """Refusals by different nodes after which a request fails."""
 
-# Plain integers: comparing with a member of an enum costs as much as a frame does.
-_NOBLOCK, _EVENTS, _POLLIN = int(zmq.NOBLOCK), int(zmq.EVENTS), int(zmq.POLLIN)
-
 
 class RequestLoop:
-    """All connections of one client, and all its requests in flight."""
+    """The requests that one client has in flight: where each goes next, and how it ends."""
 
     def __init__(
         self, config: ClusterConfig, sockets: NodeSockets, *, dc: str | None = None
@@ -72,11 +59,6 @@ class RequestLoop:
         self.cluster_id = config.cluster_id
         self._skew_s = config.timing.clock_skew_ms / 1000
         self.clock = ClientClock(skew_s=self._skew_s)
-        self._frame_bytes_max = config.limits.frame_bytes_max // 2
-        self._sockets = sockets
-        self._poll = SocketPoll(forks=True)
-        self._by_descriptor: dict[int, Connection] = {}
-        """Of the sockets, and of their monitors."""
         self._in_flight: dict[int, Pending] = {}
         self._settled: deque[Pending] = deque()
         """Finished, and called back at the end of the pass."""
@@ -88,6 +70,9 @@ class RequestLoop:
         self.closed = False
         """Whether `close` was called."""
         self.router = Router(config, dc, random.Random())
+        self._wiring = Wiring(
+            sockets, config.limits.frame_bytes_max // 2, self.router.forget_health
+        )
         self.upkeep = Upkeep(self)
         """The map, and nodes that are gone or silent; for long-lived use."""
         for spec in config.nodes:
@@ -142,7 +127,7 @@ class RequestLoop:
 
     def wake_on(self, descriptor: int) -> None:
         """Let a pass end when there is something to read here, too. Idempotent."""
-        self._poll.add(descriptor)
+        self._wiring.poll.add(descriptor)
 
     def catch_up(self, *, waits: bool = False) -> None:
         """Notice what happened while nobody turned the loop: a node that was restarted meanwhile is
@@ -152,14 +137,13 @@ class RequestLoop:
         if self._turned_by:
             if waits or self._turned_by != get_ident():
                 raise error_of_second_user(self._turned_by)
-        elif self._by_descriptor:
+        elif self._wiring.by_descriptor:
             self.turn(blocks=False)
 
     def begin_anew(self) -> None:
         """In a forked child: sockets, and answers to come, are the parent's."""
-        self._sockets.begin_anew()
-        self._poll, self._turned_by = SocketPoll(forks=True), 0
-        self._by_descriptor.clear()
+        self._wiring.begin_anew()
+        self._turned_by = 0
         for name, connection in list(self.router.connections.items()):
             self.add_connection(name, connection.endpoint)
         self.router.wanted.clear()
@@ -176,21 +160,7 @@ class RequestLoop:
 
     def add_connection(self, name: str, endpoint: str) -> None:
         """Know a node, without connecting to it yet."""
-        self.router.connections[name] = Connection(
-            name, endpoint, self._sockets, self._frame_bytes_max
-        )
-
-    def open(self, connection: Connection, now: float) -> bool:
-        """Begin to connect; False when that is not possible, because a key is missing."""
-        try:
-            socket, monitor = connection.open(now)
-        except ConfigError:
-            connection.close(now, "has no readable key here")
-            return False
-        connection.descriptor = self._poll.add_socket(socket, TO_READ_OR_SEND)
-        self._by_descriptor[connection.descriptor] = connection
-        self._by_descriptor[self._poll.add_socket(monitor)] = connection
-        return True
+        self.router.connections[name] = Connection(name, endpoint, self._wiring)
 
     def close(self) -> None:
         """Close all sockets. Requests in flight stay unanswered. Idempotent."""
@@ -200,7 +170,7 @@ class RequestLoop:
         now = monotonic()
         for connection in self.router.connections.values():
             connection.close(now)
-        self._sockets.close_all()
+        self._wiring.sockets.close_all()
 
     # ------------------------------------------------------------ one pass
 
@@ -211,20 +181,20 @@ class RequestLoop:
             self.router.note_crowds()
         for one in self.router.connections.values():
             if one.unsent and one.state is ConnectionState.READY and not one.gathers:
-                self._flush(one)
+                one.flush()
         wait_s = self._sweep_at - monotonic() if blocks and not self._settled else 0.0
-        ready = self._poll.wait(int(wait_s * 1000) + 1 if wait_s > 0.0 else 0)
+        ready = self._wiring.poll.wait(int(wait_s * 1000) + 1 if wait_s > 0.0 else 0)
         now = monotonic()
         changed: list[Connection] = []
         for descriptor in ready:
-            connection = self._by_descriptor.get(descriptor)
+            connection = self._wiring.by_descriptor.get(descriptor)
             if connection is None:
                 continue  # broke a moment ago, in this very pass, or is what only wakes us
             if descriptor != connection.descriptor:
                 changed.append(connection)
                 continue
-            if connection.waits_to_send and connection.has_room():
-                self._on_room(connection, now)
+            if connection.waits_to_send:
+                connection.flush_if_room(now)
             self._drain(connection, now)
         for connection in changed:
             failure = connection.read_monitor()
@@ -246,43 +216,18 @@ class RequestLoop:
             if pending.on_done is not None:
                 pending.on_done(pending)
 
-    def _flush(self, connection: Connection) -> None:
-        if not connection.flush() and not connection.waits_to_send:
-            # The other side is gone (its monitor will say so) or its buffers are full.
-            connection.waits_to_send = True
-            self._poll.watch_for(connection.descriptor, TO_READ_OR_SEND)
-        self._poll.ask_again(connection.descriptor)
-
-    def _on_room(self, connection: Connection, now: float) -> None:
-        """The handshake is done, or there is room again."""
-        connection.waits_to_send = False
-        self._poll.watch_for(connection.descriptor)
-        if connection.state is ConnectionState.CONNECTING:
-            connection.ready(now)
-            self.router.forget_health()
-        self._flush(connection)
-
     def _drain(self, connection: Connection, now: float) -> None:
         """Take in what has come. HOT PATH."""
-        while (socket := connection.socket) is not None and int(socket.get(_EVENTS)) & _POLLIN:
-            data = socket.recv(_NOBLOCK)
-            if connection.silent:
-                connection.silent = False
-                self.router.forget_health()
-            try:
-                replies = decode_replies(data)
-            except ProtocolError:
-                self._break(connection, "sent something that is not an answer", now)
-                return
-            answers = sum([len(one.ids) if type(one) is PutsDone else 1 for one in replies])
-            # Not below zero: an answer to an attempt that was given up is counted off already.
-            connection.under_way = max(0, connection.under_way - answers)
-            for reply in replies:
-                if type(reply) is PutsDone:
-                    for number in reply.ids:
-                        self._take(connection, number, reply.done, now)
-                else:
-                    self._take(connection, reply.id, reply, now)
+        try:
+            while (replies := connection.receive()) is not None:
+                for reply in replies:
+                    if type(reply) is PutsDone:
+                        for number in reply.ids:
+                            self._take(connection, number, reply.done, now)
+                    else:
+                        self._take(connection, reply.id, reply, now)
+        except ProtocolError:
+            self._break(connection, "sent something that is not an answer", now)
 
     def _take(self, connection: Connection, number: int, reply: ClientReply, now: float) -> None:
         """Take in the reply to one request. HOT PATH."""
@@ -346,9 +291,7 @@ class RequestLoop:
     def _assign(self, pending: Pending, now: float) -> None:
         """Queue the request at the best node there is; fail it if none will ever do."""
         connection = self.router.choose(pending, now)
-        while connection is not None and connection.socket is None:
-            if self.open(connection, now):
-                break
+        while connection is not None and connection.socket is None and not connection.open(now):
             connection = self.router.choose(pending, now)
         if connection is None:
             pending.node = None
@@ -372,15 +315,10 @@ class RequestLoop:
         attempts without an answer."""
         if connection.socket is None:
             return
-        for descriptor in [at for at, one in self._by_descriptor.items() if one is connection]:
-            self._poll.remove(descriptor)
-            del self._by_descriptor[descriptor]
-        unsent = connection.unsent
+        fresh = {pending.request.id for pending in connection.unsent}
         connection.unsent = []
         connection.close(now, failure)
-        self.router.forget_health()
         self.upkeep.doubt_map(now)
-        fresh = {pending.request.id for pending in unsent}
         lost = [one for one in self._in_flight.values() if one.node == connection.name]
         for pending in lost:
             if pending.done:
@@ -396,7 +334,7 @@ class RequestLoop:
         now = monotonic()
         for connection in self.router.wanted:
             if connection.state is ConnectionState.IDLE:
-                self.open(connection, now)
+                connection.open(now)
         self.router.wanted.clear()
 
     # ------------------------------------------------------------ the sweep
@@ -425,14 +363,14 @@ class RequestLoop:
             ):
                 self._move_unsent(connection, now)
             if connection.unsent and connection.state is ConnectionState.READY:
-                self._flush(connection)
+                connection.flush()
         self.upkeep.on_sweep(now)
 
     def _on_deadline(self, pending: Pending, now: float) -> None:
         connection = self.router.asked(pending)
         sent = connection is not None and not self._take_back(pending)
         if sent and connection is not None:
-            self._note_silence(connection)
+            connection.note_silence()
         error = error_of_silence(pending, sent, self.router.circumstances(pending))
         self._fail(pending, error, now)
 
@@ -444,7 +382,7 @@ class RequestLoop:
             # The connection does not come about; `_move_unsent` looks for another one.
             pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
             return
-        self._note_silence(connection)
+        connection.note_silence()
         other = self.router.choose(pending, now, besides=connection)
         if other is None and not pending.writes:
             pending.attempt_ends = pending.deadline
@@ -455,11 +393,6 @@ class RequestLoop:
         if other is not None:
             pending.avoided = (*pending.avoided, connection.name)
         self._assign(pending, now)
-
-    def _note_silence(self, connection: Connection) -> None:
-        if connection.state is ConnectionState.READY and not connection.silent:
-            connection.silent = True
-            self.router.forget_health()
 
     def _move_unsent(self, connection: Connection, now: float) -> None:
         for pending in list(connection.unsent):

@@ -11,7 +11,7 @@ from typing import Protocol
 
 from kvctl.client.client_clock import monotonic
 from kvctl.client.cluster_map import map_from_description
-from kvctl.client.connection import Connection, ConnectionState
+from kvctl.client.connection import ConnectionState
 from kvctl.client.request import Driver, Pending
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
 from kvctl_node.errors import ProtocolError
@@ -32,7 +32,6 @@ class Loop(Driver, Protocol):
     def next_id(self) -> int: ...
     def submit(self, pending: Pending) -> None: ...
     def turn(self) -> None: ...
-    def open(self, connection: Connection, now: float) -> bool: ...
     def add_connection(self, name: str, endpoint: str) -> None: ...
 
 
@@ -66,7 +65,7 @@ class Upkeep:
         for connection in self._loop.router.connections.values():
             if connection.state is ConnectionState.BROKEN:
                 if now - connection.changed_at >= RECONNECT_AFTER_S:
-                    self._loop.open(connection, now)
+                    connection.open(now)
             elif connection.silent and now - connection.probed_at >= PROBE_INTERVAL_S:
                 connection.probed_at = now
                 self._describe(now, via=connection.name)

@@ -38,7 +38,7 @@ def router() -> Router:
     """It knows the ring, and has a connection to each node."""
     router = Router(ClusterConfig(tuple(map(NodeSpec, NAMES)), cluster_id="c1"), None, Random(1))
     for name in NAMES:
-        router.connections[name] = Connection(name, "", Mock(), 0)
+        router.connections[name] = Connection(name, "", Mock())
         router.connections[name].ready(0.0)
     router.set_map(ClusterMap("c1", "test", RING, QuorumConfig(), {}))
     return router
@@ -109,7 +109,7 @@ def test_a_node_that_answers_nothing_does_not_hold_up_the_rest(cluster: Scripted
 def test_requests_wait_until_they_are_as_many_as_those_under_way_unless_these_are_few(
     under_way: int, unsent: int, waits: bool
 ) -> None:
-    connection = Connection("n1", "", Mock(), 0)
+    connection = Connection("n1", "", Mock())
     connection.under_way, connection.unsent = under_way, [a_put(PutKind.BLIND)] * unsent
     assert connection.gathers == waits
 
