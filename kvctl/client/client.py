@@ -26,7 +26,7 @@ from kvctl.client.cluster_map import ClusterMap, map_from_description
 from kvctl.client.node_sockets import NodeSockets
 from kvctl.client.ownership import tell_of_fork
 from kvctl.client.request import Page, Pending, PendingPage, Place
-from kvctl.client.request_builder import RequestBuilder
+from kvctl.client.request_builder import RequestBuilder, as_bytes
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult, KeyOnly, PutResult
 from kvctl.cluster_directory import open_cluster
@@ -183,7 +183,7 @@ class Client:
         pages = self._pages(
             partial(
                 self._builder.page,
-                prefix=prefix.encode("utf-8") if isinstance(prefix, str) else prefix,
+                prefix=as_bytes(prefix, "a prefix"),
                 limit=max(1, min(limit or SCAN_PAGE_KEYS, SCAN_PAGE_KEYS)),
                 r=r,
                 keys_only=keys_only,

@@ -267,20 +267,16 @@ class RequestBuilder:
 
     def key_bytes(self, key: str | bytes) -> bytes:
         """The key as bytes. Raises `InvalidRequestError` or `TooLargeError`. HOT PATH."""
-        if isinstance(key, str):
-            key = _encode(key, "a key")
-        elif not key.isascii():
-            check_key(key, self._key_bytes_max)
-        if not 0 < len(key) <= self._key_bytes_max:
+        if type(key) is not bytes:
+            key = as_bytes(key, "a key")
+        if not (0 < len(key) <= self._key_bytes_max and key.isascii()):
             check_key(key, self._key_bytes_max)
         return key
 
     def value_bytes(self, value: str | bytes) -> bytes:
         """The value as bytes. Raises `InvalidRequestError` or `TooLargeError`."""
-        if isinstance(value, str):
-            value = _encode(value, "a value")
-        elif value is None:  # it would delete the key
-            raise InvalidRequestError("a value is bytes or text.", hint="delete removes a key.")
+        if type(value) is not bytes:
+            value = as_bytes(value, "a value")
         if len(value) > self._value_bytes_max:
             raise TooLargeError(
                 f"the value has {len(value)} bytes, the limit is {self._value_bytes_max}.",
@@ -315,12 +311,12 @@ class RequestBuilder:
             return number if self._has_centers else 0
         if count is None:
             return self._usual
-        if not 1 <= count <= self._n:
+        if count not in range(1, self._n + 1):
             raise InvalidRequestError(
-                f"{letter} must be between 1 and N={self._n}, not {count}.",
+                f"{letter} must be between 1 and N={self._n}, not {count!r}.",
                 hint=f"choose {letter} from 1 to {self._n}.",
             )
-        return count
+        return int(count)
 
     def token(self, key: bytes, context: str) -> bytes:
         """What travels of a context. Raises `WrongContextError`."""
@@ -364,9 +360,15 @@ def _number_of(kind: type[QuorumMode] | type[Level], text: str) -> int:
         raise InvalidRequestError(error.message) from error
 
 
-def _encode(text: str, what: str) -> bytes:
+def as_bytes(given: object, what: str) -> bytes:
+    """Text as UTF-8, or a copy of bytes that may change. Raises `InvalidRequestError` for all else:
+    a node could not read it, nor the requests that share its frame."""
+    if not isinstance(given, str):
+        if isinstance(given, bytes | bytearray | memoryview):
+            return bytes(given)
+        raise InvalidRequestError(f"{what} is bytes or text, not {type(given).__name__}.")
     try:
-        return text.encode("utf-8")
+        return given.encode("utf-8")
     except UnicodeEncodeError as error:
         raise InvalidRequestError(
             f"{what} must be valid Unicode text.",

@@ -51,7 +51,7 @@ def test_a_wrong_one_of_many_is_refused_and_those_before_it_are_carried_out(
     with pytest.raises(InvalidRequestError, match="a key cannot be empty"):
         batch.put_all([("a", b"1"), ("b", b"2"), ("", b"3"), ("c", b"4")])
     with pytest.raises(InvalidRequestError, match="a value is bytes or text"):
-        batch.put_all([("a", None)])  # type: ignore[list-item]
+        batch.put_all([("a", {"b": 1})])  # type: ignore[list-item]
     with pytest.raises(InvalidRequestError, match="w must be between"):
         batch.put_all([("e", b"5")], w=9)
     with pytest.raises(InvalidRequestError, match="repair must be"):
@@ -59,6 +59,14 @@ def test_a_wrong_one_of_many_is_refused_and_those_before_it_are_carried_out(
     batch.wait()
     assert sorted(one.key for one in cluster.received(ClientPut)) == [b"a", b"b"]
     assert not cluster.received(ClientGet)
+
+
+def test_a_buffer_is_stored_as_it_was_when_it_was_put(cluster: ScriptedCluster) -> None:
+    buffer = bytearray(b"old")
+    with cluster.client().batch() as batch:
+        batch.put("k", buffer)  # type: ignore[arg-type]
+        buffer[:] = b"new"
+    assert [one.value for one in cluster.received(ClientPut)] == [b"old"]
 
 
 @pytest.mark.parametrize("ordered", [False, True])

@@ -38,6 +38,7 @@ def test_options_travel_as_asked(cluster: ScriptedCluster) -> None:
         (b"\xff", InvalidRequestError),
         ("x" * 1025, TooLargeError),
         ("\ud800", InvalidRequestError),
+        (17, InvalidRequestError),
     ],
 )
 def test_a_wrong_key_is_refused_before_anything_is_sent(
@@ -61,7 +62,7 @@ def test_the_largest_key_and_value_pass_and_one_byte_more_does_not(
         client.put("k", b"v" * (1024 * 1024 + 1))
 
 
-@pytest.mark.parametrize("bad", [0, -1, 4])
+@pytest.mark.parametrize("bad", [0, 2.5, 4])
 def test_an_r_or_w_outside_one_to_n_is_refused(cluster: ScriptedCluster, bad: int) -> None:
     client = cluster.client()
     with pytest.raises(InvalidRequestError, match="between 1 and N=3"):
