@@ -181,9 +181,11 @@ class Pending(msgspec.Struct, eq=False):
 
     def restart_clock(self) -> None:
         """Stamp the request again: it had to wait before its first attempt."""
-        now = monotonic()
-        delay_s = now - self.started_at
-        self.started_at = now
+        self.postpone(monotonic() - self.started_at)
+
+    def postpone(self, delay_s: float) -> None:
+        """As if it had been made so much later. Only while no attempt may have been applied."""
+        self.started_at += delay_s
         self.deadline += delay_s
         self.attempt_ends += delay_s
         self.shift_clock(int(delay_s * 1000))

@@ -175,6 +175,9 @@ class RequestLoop:
     # ------------------------------------------------------------ one pass
 
     def _turn(self, blocks: bool) -> None:
+        began = monotonic()
+        if began - self._sweep_at > SWEEP_INTERVAL_S:
+            self._make_up_for_standstill(began)
         if self.router.wanted:
             self._connect_wanted()
         if len(self._in_flight) >= CROWDED_FROM:  # else the sweep notes that a crowd is gone
@@ -205,6 +208,14 @@ class RequestLoop:
             self._sweep(now)
             self._sweep_at = now + SWEEP_INTERVAL_S
         self._call_back()
+
+    def _make_up_for_standstill(self, now: float) -> None:
+        """Nobody has turned the loop since the sweep was due. What waited to be sent meanwhile gets
+        that time back, or a batch that is filled slowly would expire before it leaves."""
+        for connection in self.router.connections.values():
+            for pending in connection.unsent:
+                if not pending.unanswered_by:
+                    pending.postpone(now - max(self._sweep_at, pending.started_at))
 
     def _call_back(self) -> None:
         """Last in a pass, so that a callback that raises leaves nothing half done."""

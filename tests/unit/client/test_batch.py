@@ -79,6 +79,18 @@ def test_a_request_that_waited_for_another_has_all_its_time_before_it(
     assert second.deadline - second.started_at == pytest.approx(first.deadline - first.started_at)
 
 
+def test_time_in_which_nobody_turned_the_loop_is_not_taken_from_a_request(
+    cluster: ScriptedCluster,
+) -> None:
+    parts = cluster.parts()
+    with parts.batch() as batch:
+        pending = batch.put("k", b"v")
+        parts.loop._sweep_at -= 60  # as if the caller had been busy for a minute
+        pending.postpone(-60)
+    assert pending.error is None
+    assert pending.deadline > pending.finished_at
+
+
 @pytest.mark.parametrize("same_batch", [False, True])
 def test_a_batch_after_a_restart_of_all_nodes_fails_nothing(
     cluster: ScriptedCluster, same_batch: bool
