@@ -220,6 +220,16 @@ class Pending(msgspec.Struct, eq=False):
             deadline_ms = int((now + clock.ahead_s + node_s) * 1000)
             self.request = msgspec.structs.replace(self.request, deadline_ms=deadline_ms)
 
+    def abandon(self, why: str) -> None:
+        """End it, and the requests that wait for it, without calling anybody back."""
+        pending: Pending | None = self
+        while pending is not None:
+            pending.on_settled = pending.on_done = None
+            if not pending.done:
+                pending.error = error_of_lost_answer(pending, why)
+                pending.done, pending.finished_at = True, monotonic()
+            pending = pending.next
+
     def give_up_attempt(self) -> None:
         """The current attempt was sent and will not be waited for any longer."""
         self.unanswered_by = self.unanswered_by or self.node or ""
@@ -303,12 +313,11 @@ def error_of_refusal(pending: Pending, failed: Failed) -> StoreError:
     return error
 
 
-def error_of_fork(pending: Pending) -> StoreError:
-    """What a forked child can say of a request that its parent had under way."""
-    what = "the answer goes to the process that this one was forked from."
+def error_of_lost_answer(pending: Pending, why: str) -> StoreError:
+    """What can be said of a request whose answer nobody here is going to take in."""
     if pending.writes:
-        return IndeterminateError(what, hint=_hint_of_unknown_fate(pending))
-    return UnavailableError(what, hint="ask again: this process has connections of its own.")
+        return IndeterminateError(why, hint=_hint_of_unknown_fate(pending))
+    return UnavailableError(why, hint="ask again.")
 
 
 def _hint_of_unknown_fate(pending: Pending) -> str:

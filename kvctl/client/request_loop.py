@@ -33,7 +33,7 @@ from kvctl.client.node_sockets import NodeSockets
 from kvctl.client.ownership import error_of_second_user
 from kvctl.client.request import (
     Pending,
-    error_of_fork,
+    error_of_lost_answer,
     error_of_refusal,
     error_of_silence,
     may_try_another,
@@ -92,7 +92,7 @@ class RequestLoop:
     def submit(self, pending: Pending) -> None:
         """Send the request in the next pass. It may fail at once, if nobody can be asked."""
         if self.closed:
-            raise InvalidRequestError("the client is closed.", hint="connect again.")
+            raise _error_of_closed_client()
         number = pending.request.id
         self._in_flight[number] = pending
         if self.remembered is not None:
@@ -117,6 +117,8 @@ class RequestLoop:
 
     def turn(self, *, blocks: bool = True) -> None:
         """One pass; as a rule it blocks until something arrives or the next sweep is due."""
+        if self.closed:
+            raise _error_of_closed_client()
         if self._turned_by:
             raise error_of_second_user(self._turned_by)
         self._turned_by = get_ident()
@@ -148,25 +150,27 @@ class RequestLoop:
             self.add_connection(name, connection.endpoint)
         self.router.wanted.clear()
         self.router.forget_health()
+        why = "the answer goes to the process that this one was forked from."
         for pending in list(self._in_flight.values()):
-            self._fail(pending, error_of_fork(pending), monotonic())
+            self._fail(pending, error_of_lost_answer(pending, why), monotonic())
 
     def abandon(self, settled_by: Callable[[Pending], None]) -> None:
-        """Forget the requests of a batch that nobody waits for any more; answers are ignored."""
-        for pending in list(self._in_flight.values()):
+        """End the requests of a batch that nobody waits for any more; answers are ignored."""
+        for pending in (*self._settled, *self._in_flight.values()):
             if pending.on_settled == settled_by:
-                del self._in_flight[pending.request.id]
+                self._in_flight.pop(pending.request.id, None)
                 self._take_back(pending)
+                pending.abandon("its batch was left by an exception before an answer came.")
 
     def add_connection(self, name: str, endpoint: str) -> None:
         """Know a node, without connecting to it yet."""
         self.router.connections[name] = Connection(name, endpoint, self._wiring)
 
     def close(self) -> None:
-        """Close all sockets. Requests in flight stay unanswered. Idempotent."""
-        if self.closed:
-            return
+        """Close all sockets. Requests in flight fail. Idempotent."""
         self.closed = True
+        for pending in (*self._settled, *self._in_flight.values()):
+            pending.abandon("the client was closed before an answer came.")
         now = monotonic()
         for connection in self.router.connections.values():
             connection.close(now)
@@ -419,3 +423,7 @@ class RequestLoop:
             return False
         connection.unsent.remove(pending)
         return True
+
+
+def _error_of_closed_client() -> InvalidRequestError:
+    return InvalidRequestError("the client is closed.", hint="connect again.")

@@ -11,7 +11,7 @@ import pytest
 
 from kvctl.client import batch as batch_module
 from kvctl.client.request import Pending
-from kvctl_node.errors import FailureKind, InvalidRequestError
+from kvctl_node.errors import FailureKind, IndeterminateError, InvalidRequestError
 from kvctl_node.protocol.client_messages import (
     ClientGet,
     ClientPut,
@@ -276,15 +276,18 @@ def test_a_batch_survives_a_node_that_goes_down_under_it(cluster: ScriptedCluste
     assert len(cluster.store.applied) == 400
 
 
-def test_an_exception_in_the_block_abandons_what_is_outstanding(cluster: ScriptedCluster) -> None:
-    cluster.fall_silent()
-    client = cluster.client()
-    with pytest.raises(KeyError), client.batch() as batch:
-        batch.put("k", b"v")
-        raise KeyError("k")
-    for node in cluster.nodes.values():
-        node.on_request = node.answer
+def test_an_exception_in_the_block_ends_what_is_outstanding_and_calls_nobody_back(
+    cluster: ScriptedCluster,
+) -> None:
+    client, fail = cluster.client(), Mock(side_effect=KeyError)
+    with pytest.raises(KeyError), client.batch(ordered=True, on_done=fail) as batch:
+        pendings = [batch.put(f"k{number % 20}", b"v") for number in range(60)]
+        batch.wait()
+    assert all(pending.done for pending in pendings)
+    assert isinstance(pendings[-1].error, IndeterminateError)
+    batch.wait()
     assert client.put("other", b"v").siblings == 1
+    assert fail.call_count == 1
 
 
 def test_a_batch_has_the_number_that_it_is_given_or_that_of_its_cluster(

@@ -140,9 +140,14 @@ def test_a_client_without_keys_is_told_so_before_it_connects(tmp_path: Path) -> 
         Client(config, tmp_path / "keys")
 
 
-def test_a_closed_client_refuses_requests(cluster: ScriptedCluster) -> None:
+def test_a_closed_client_ends_its_requests_and_refuses_others(cluster: ScriptedCluster) -> None:
     client = cluster.client()
+    batch = client.batch()
+    pending = batch.get("k")
     client.close()
     client.close()
+    assert "closed before" in str(pending.error)
+    with pytest.raises(InvalidRequestError, match="closed"):
+        batch.wait()
     with pytest.raises(InvalidRequestError, match="closed"):
         client.get("k")
