@@ -303,10 +303,13 @@ class Client:
         pending = build(*arguments, **options)
         connections = self._loop.router.connections
         if pending.via is not None and pending.via not in connections:
-            raise InvalidRequestError(
-                f"there is no node {pending.via!r}.",
-                hint=f"the nodes are {', '.join(sorted(connections))}.",
-            )
+            self._loop.upkeep.renew_map()  # it may have joined since
+            pending.restart_clock()
+            if pending.via not in connections:
+                raise InvalidRequestError(
+                    f"there is no node {pending.via!r}.",
+                    hint=f"the nodes are {', '.join(sorted(connections))}.",
+                )
         self._requests += 1
         if self._requests == _REQUESTS_WITHOUT_MAP:
             self._loop.upkeep.begin()

@@ -54,6 +54,11 @@ class Upkeep:
         while self._map_request is not None and not self._map_request.done:
             self._loop.turn()
 
+    def renew_map(self) -> None:
+        """Ask for the map now, and wait as `await_map` does."""
+        self._request_map(monotonic())
+        self.await_map()
+
     def doubt_map(self, now: float) -> None:
         """A connection broke: ask for the map soon."""
         self._map_due_at = min(self._map_due_at, now + MAP_AFTER_FAILURE_S)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.client.client import Client
 from kvctl_node.config import ClusterConfig, NodeSpec
@@ -84,6 +85,14 @@ def test_other_contradictions_are_refused(cluster: ScriptedCluster) -> None:
         client.get("k", via="n9")
     with pytest.raises(InvalidRequestError, match="timeout"):
         client.get("k", timeout_s=0)
+
+
+def test_a_node_that_joined_after_the_client_was_made_can_be_named(
+    cluster: ScriptedCluster,
+) -> None:
+    config = cluster.config()
+    with Client(replace(config, nodes=config.nodes[:2]), cluster.keys_dir) as client:
+        assert client.put("k", b"v", via="n3").coordinator == "n3"
 
 
 def test_a_context_of_another_key_or_a_damaged_one_is_refused(cluster: ScriptedCluster) -> None:
