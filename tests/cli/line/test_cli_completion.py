@@ -45,7 +45,7 @@ def test_whatever_is_wrong_the_prompt_is_left_alone(
     ("line", "offered"),
     [
         ("kvctl re", ["restart", "resume", "resolve", "restore", "repair"]),
-        ("kvctl config s", ["show", "set"]),
+        ("kvctl -c shop config s", ["show", "set"]),
         ("kvctl get --expl", ["--explain"]),
         ("kvctl get -o js", ["json", "jsonl"]),
         ("kvctl kill n", ["n1", "n2", "n3", "n4", "n5"]),

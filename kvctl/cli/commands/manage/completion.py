@@ -160,8 +160,9 @@ def offered(words: list[str], begun: str) -> Iterable[tuple[str, str]]:
         return ((flag, one.about) for one in parameters for flag in one.flags)
     if found == "":
         return ((name, entry.summary) for name, entry in COMMANDS.items())
-    if len(words) == 1 and COMMANDS[words[0]].is_group:
-        inner = commands_in(COMMANDS[words[0]].module)
+    name = found if isinstance(found, str) else found.path.partition(" ")[0]
+    if COMMANDS[name].is_group and name in (found, words[-1]):  # none of its commands is named
+        inner = commands_in(COMMANDS[name].module)
         return ((name, one.summary) for name, one in inner.items())
     arguments = [one for one in parameters if not one.flags]
     place = min(len(rest), len(arguments) - 1)
