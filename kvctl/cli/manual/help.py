@@ -140,16 +140,16 @@ def _explain(run: Invocation, words: tuple[str, ...]) -> None:
     elif path[0] in COMMANDS and not (words[1:] and word_text(asked)):  # `merkle`, `Merkle tree`
         found, _ = find(path, {})
         page = help_text(found) if isinstance(found, Command) else group_help(found)
-        run.out.content(page.encode())
+        _read(run, page, is_markdown=False)
     else:
         _read(run, word_text(asked) or topic_text(asked))
 
 
-def _read(run: Invocation, text: str) -> None:
-    """Drawn and paged at a terminal, as it is in a pipe."""
+def _read(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
+    """Markdown is drawn and paged at a terminal; in a pipe all is written as it is."""
     if run.out.is_json:
         run.out.json_line({"text": text})
-    elif run.out.is_terminal:
+    elif run.out.is_terminal and is_markdown:
         drawing().show_page(text, color=run.out.color)
     else:
         run.out.content(text.encode())

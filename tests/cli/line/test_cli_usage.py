@@ -198,6 +198,7 @@ def test_help_knows_topics_before_commands_then_words_and_commands(kvctl: Comman
     assert "did you mean exit-codes?" in kvctl("help", "exit").stderr
     assert kvctl("help", "99").code == kvctl("help", "moon").code == 2
     assert "kvctl help keys" in kvctl("help", "context", "-o", "json").document["text"]
+    assert kvctl("help", "put", "-o", "json").document["text"] == kvctl("put", "--help").text
 
 
 def test_words_of_other_tools_that_mean_the_same_work(kvctl: Command, store: FakeClient) -> None:
