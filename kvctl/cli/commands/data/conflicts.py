@@ -150,8 +150,9 @@ def merged(key: str, versions: Iterable[Mapping[str, object]], command_line: str
     merged = subprocess.run(command_line, shell=True, input=lines, capture_output=True, check=False)
     if merged.stderr:
         print_error_lines(merged.stderr.decode("utf-8", "surrogateescape"))
-    if merged.returncode or not merged.stdout:  # `mistyped | cat` ends with 0
-        what = f"ended with {merged.returncode}" if merged.returncode else "printed nothing"
+    # `mistyped | cat` ends with 0. An empty value without a complaint may be meant.
+    if merged.returncode or (merged.stderr and not merged.stdout):
+        what = f"ended with {merged.returncode}" if merged.returncode else "printed no value"
         raise MergeFailedError(
             f"the merge command {what}; nothing was written.",
             hint="it gets one JSON object per version on stdin and prints the merged value.",

@@ -131,7 +131,7 @@ def dump(
             if result.found:
                 run.out.json_line(record_document(result))
                 progress.advance()
-    run.out.note(f"{progress.records} records written.")
+    run.out.note(f"{progress.records} record{'' if progress.records == 1 else 's'} written.")
     left_out: dict[str, int] = client.left_out if isinstance(client, StoreClient) else {}
     for what, count in left_out.items():
         run.out.warn(f"left out: {what.format(f'{count} key' + 's' * (count != 1))}.")

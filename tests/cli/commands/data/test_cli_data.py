@@ -55,7 +55,7 @@ STORED = {
         ("resolve a:1 --value x", 0, "", "a:1 has one version; there is nothing to resolve."),
         ("resolve nope --value x", 1, "", "error: nope is not found."),
         ("resolve two --merge false", 1, "", "error: the merge command ended with 1; nothing was"),
-        ("resolve two --merge true", 1, "", "error: the merge command printed nothing; nothing"),
+        ("resolve two --merge cat>&2", 1, "", '{"key":"two"'),
     ],
 )
 def test_a_pipe_gets_data_on_stdout_and_all_else_on_stderr(
