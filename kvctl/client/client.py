@@ -303,7 +303,7 @@ class Client:
         pending = build(*arguments, **options)
         connections = self._loop.router.connections
         if pending.via is not None and pending.via not in connections:
-            self._loop.upkeep.renew_map()  # it may have joined since
+            self._loop.renew_map()  # it may have joined since
             pending.restart_clock()
             if pending.via not in connections:
                 raise InvalidRequestError(

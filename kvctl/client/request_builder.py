@@ -195,8 +195,8 @@ class RequestBuilder:
             self.replicas("r", r, level),
             0 if mode is None else _number_of(QuorumMode, mode),
             _REPAIRS[repair],
-            explain,
-            lists,
+            bool(explain),
+            bool(lists),
             via,
             self._usual_get if timeout_s is None else self._time(timeout_s, False),
         )
@@ -311,6 +311,10 @@ class RequestBuilder:
             return number if self._has_centers else 0
         if count is None:
             return self._usual
+        if count not in range(1, self._n + 1):
+            self._loop.renew_map()  # N grows with the servers
+            known = self._loop.router.map
+            self._n = self._n if known is None else known.quorum.n
         if count not in range(1, self._n + 1):
             raise InvalidRequestError(
                 f"{letter} must be between 1 and N={self._n}, not {count!r}.",

@@ -142,6 +142,12 @@ class RequestLoop:
         elif self._wiring.by_descriptor:
             self.turn(blocks=False)
 
+    def renew_map(self) -> None:
+        """Ask for the map, since members may have changed. Waits for it, but not in a callback."""
+        self.upkeep.request_map(monotonic())
+        if not self._turned_by:
+            self.upkeep.await_map()
+
     def begin_anew(self) -> None:
         """In a forked child: sockets, and answers to come, are the parent's."""
         self._wiring.begin_anew()
@@ -271,7 +277,7 @@ class RequestLoop:
             self._assign(pending, now)
             return
         if may_try_another(failed):
-            if pending.refusal is not None and pending.node in self.router.far:
+            if pending.refusal is not None and self.router.is_far(pending.node or ""):
                 failed = pending.refusal  # what is out of reach from there may well be near
             if len(pending.avoided) < REFUSALS_MAX - 1 and self.router.others_left(pending):
                 assert pending.node is not None

@@ -58,15 +58,13 @@ class Router:
         centers = tuple(config.replicas)
         if dc is not None and dc not in centers:
             raise no_such_center(dc, centers)
-        own = dc or next(iter(centers), "")
+        self._own = dc or next(iter(centers), "")
         self.connections: dict[str, Connection] = {}
         self.map: ClusterMap | None = None
         self._rng = rng
         self._partition_of: Callable[[bytes], int] | None = None
         self._healthy_owners: list[tuple[Connection, ...] | None] = []
         self._centers = {spec.name: spec.dc for spec in config.nodes}
-        self.far = frozenset(spec.name for spec in config.nodes if spec.dc != own)
-        """Nodes outside of the client's data center."""
         usual = [0] if config.level == "local" else []
         self._local = frozenset([int(Level.LOCAL), *usual] if centers else ())
         """What a put has in the place of W that waits for its coordinator's data center only."""
@@ -83,6 +81,10 @@ class Router:
         """To be called whenever a connection's health changed."""
         if self.map is not None:
             self._healthy_owners = [None] * len(self.map.ring.owners)
+
+    def is_far(self, name: str) -> bool:
+        """Whether a node may be in another data center: one that joined later may be anywhere."""
+        return self._centers.get(name, "") != self._own
 
     def quick(self, pending: Pending, rotation: int) -> Connection | None:
         """A healthy owner of the key; None if there is none or no map. HOT PATH.
@@ -119,7 +121,7 @@ class Router:
             rank = _rank(connection, pending, now)
             if rank is None or rank > rank_max:
                 continue
-            worth = _FAR + rank / 10 if connection.name in self.far else rank
+            worth = _FAR + rank / 10 if self.is_far(connection.name) else rank
             if worth < best_rank:
                 best, best_rank = connection, worth
         return best
@@ -153,7 +155,7 @@ class Router:
     def circumstances(self, pending: Pending) -> str:
         """What each node that could have been asked did, for an error's sentence."""
         ordered = sorted(self._candidates(pending), key=attrgetter("name"))
-        return ", ".join(map(_describe, ordered))
+        return ", ".join(map(_describe, ordered)) or "it is no member"
 
     def _candidates(self, pending: Pending) -> list[Connection]:
         """Who may be asked at all, owners first, everybody else in random order."""
@@ -176,7 +178,9 @@ class Router:
         request, silent = pending.request, pending.unanswered_by
         if not (silent and isinstance(request, ClientPut) and request.w in self._local):
             return True
-        return self._centers.get(connection.name) == self._centers.get(silent)
+        if silent not in self._centers:
+            return connection.name == silent
+        return self._centers.get(connection.name) == self._centers[silent]
 
     def _find_healthy_owners(self, partition: int) -> tuple[Connection, ...]:
         assert self.map is not None
@@ -189,8 +193,7 @@ class Router:
                 healthy.append(connection)
             elif connection.state is ConnectionState.IDLE:
                 self.wanted.add(connection)
-        if self.far:
-            healthy = [one for one in healthy if one.name not in self.far] or healthy
+        healthy = [one for one in healthy if not self.is_far(one.name)] or healthy
         self._healthy_owners[partition] = found = tuple(healthy)
         return found
 

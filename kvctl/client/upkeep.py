@@ -47,17 +47,12 @@ class Upkeep:
     def begin(self) -> None:
         """From now on keep a map. Idempotent; does not block."""
         if self._map_request is None:
-            self._request_map(monotonic())
+            self.request_map(monotonic())
 
     def await_map(self) -> None:
         """Block until the map came or could not be had."""
         while self._map_request is not None and not self._map_request.done:
             self._loop.turn()
-
-    def renew_map(self) -> None:
-        """Ask for the map now, and wait as `await_map` does."""
-        self._request_map(monotonic())
-        self.await_map()
 
     def doubt_map(self, now: float) -> None:
         """A connection broke: ask for the map soon."""
@@ -75,9 +70,10 @@ class Upkeep:
                 connection.probed_at = now
                 self._describe(now, via=connection.name)
         if now >= self._map_due_at and self._map_request.done:
-            self._request_map(now)
+            self.request_map(now)
 
-    def _request_map(self, now: float) -> None:
+    def request_map(self, now: float) -> None:
+        """Does not block."""
         self._map_due_at = now + MAP_REFRESH_S
         self._map_request = self._describe(now, via=None)
 

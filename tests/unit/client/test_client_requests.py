@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client.client import Client
-from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError, TooLargeError, WrongContextError
 from kvctl_node.protocol.client_messages import (
     ClientGet,
@@ -87,12 +87,15 @@ def test_other_contradictions_are_refused(cluster: ScriptedCluster) -> None:
         client.get("k", timeout_s=0)
 
 
-def test_a_node_that_joined_after_the_client_was_made_can_be_named(
+def test_a_client_learns_of_nodes_that_joined_and_of_the_n_that_they_allow(
     cluster: ScriptedCluster,
 ) -> None:
     config = cluster.config()
-    with Client(replace(config, nodes=config.nodes[:2]), cluster.keys_dir) as client:
+    earlier = replace(config, nodes=config.nodes[:2], quorum=QuorumConfig(2, 1, 1))
+    with Client(earlier, cluster.keys_dir) as client:
         assert client.put("k", b"v", via="n3").coordinator == "n3"
+    with Client(earlier, cluster.keys_dir) as client:
+        assert client.get("k", r=3).value == b"v"
 
 
 def test_a_context_of_another_key_or_a_damaged_one_is_refused(cluster: ScriptedCluster) -> None:

@@ -35,8 +35,12 @@ FEW, CROWD = CROWDED_FROM - 1, CROWDED_FROM
 
 @pytest.fixture
 def router() -> Router:
+    return router_of(ClusterConfig(tuple(map(NodeSpec, NAMES))))
+
+
+def router_of(config: ClusterConfig) -> Router:
     """It knows the ring, and has a connection to each node."""
-    router = Router(ClusterConfig(tuple(map(NodeSpec, NAMES)), cluster_id="c1"), None, Random(1))
+    router = Router(config, None, Random(1))
     for name in NAMES:
         router.connections[name] = Connection(name, "", Mock())
         router.connections[name].ready(0.0)
@@ -125,3 +129,12 @@ def test_requests_that_nobody_answers_are_not_waited_for(cluster: ScriptedCluste
     in_flight = len(client.loop._in_flight)  # a question whether a silent node is back
     assert in_flight <= 1
     assert sum(one.under_way for one in client.loop.router.connections.values()) == in_flight
+
+
+def test_a_node_that_joined_after_the_client_was_made_may_be_in_any_data_center() -> None:
+    """n3 is the one that the client knows to be near; it has never heard of n1 and n2."""
+    config = ClusterConfig((NodeSpec("n3", dc="a"),), replicas={"a": 1, "b": 2}, level="local")
+    router, put = router_of(config), a_put(PutKind.OVERWRITE)
+    assert router.quick(put, 0) is router.choose(put, 0.0) is router.connections["n3"]
+    put.node = put.unanswered_by = "n1"
+    assert not router.others_left(put), "only its own center can tell what became of the put"
