@@ -19,6 +19,7 @@ from types import MappingProxyType
 import msgspec
 
 from kvctl.cluster.node_names import check_names, nodes_meant
+from kvctl.output.text.name_lists import split_list
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import Link
 
@@ -33,9 +34,14 @@ class LinksMeant(msgspec.Struct, frozen=True):
     kind: str
     """`partition`, `isolate` or `link`."""
     words: tuple[tuple[str, ...], ...] = ()
-    """The groups of a partition; else the nodes, or the links, as one group."""
+    """In groups, which matter only to a partition."""
     inward: bool = True
     outward: bool = True
+
+    @classmethod
+    def said(cls, kind: str, words: Iterable[str | Sequence[str]], **ways: bool) -> LinksMeant:
+        """As they are typed: each word is a group, with commas. Raises `InvalidRequestError`."""
+        return cls(kind, tuple(tuple(split_list(word)) for word in words), **ways)
 
     def among(self, names: Sequence[str], centers: Centers) -> tuple[Link, ...]:
         """Those between nodes of these names. Raises `InvalidRequestError`."""

@@ -36,7 +36,6 @@ from kvctl.cluster_directory import (
     write_private_file,
 )
 from kvctl.errors import HomeError
-from kvctl.output.text.name_lists import split_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_directory import FAULTS_FILE, NODES_FOLDER
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -123,7 +122,7 @@ class Network:
         `["n1", "n2,n3"]` are two groups, as on the command line. Nodes in no group keep all their
         links. Raises `InvalidRequestError`.
         """
-        meant = LinksMeant("partition", tuple(tuple(split_list(group)) for group in groups))
+        meant = LinksMeant.said("partition", groups)
         return self._inject(meant, FaultOptions(drop=True, for_s=for_s))
 
     def isolate(
@@ -135,12 +134,12 @@ class Network:
         for_s: float | None = None,
     ) -> Injected:
         """Cut all links to (`inward`) and from (`outward`) nodes. Raises `InvalidRequestError`."""
-        meant = LinksMeant("isolate", (tuple(split_list(nodes)),), inward=inward, outward=outward)
+        meant = LinksMeant.said("isolate", [nodes], inward=inward, outward=outward)
         return self._inject(meant, FaultOptions(drop=True, for_s=for_s))
 
     def link(self, links: Sequence[str], options: FaultOptions) -> Injected:
         """Drop, lose, delay or duplicate on links such as `n1>n2`. Raises `InvalidRequestError`."""
-        return self._inject(LinksMeant("link", (tuple(split_list(links)),)), options)
+        return self._inject(LinksMeant.said("link", [links]), options)
 
     def cover(self, joining: Sequence[str]) -> None:
         """Put the faults in force at new servers, too, as far as they are meant. They are in the

@@ -13,7 +13,6 @@ from kvctl.lab.shell.outcome import Outcome
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.usage import Words
 from kvctl.output.documents.faults import FaultsDocument, HealedDocument, InjectedDocument
-from kvctl.output.text.name_lists import split_list
 from kvctl_node.errors import InvalidRequestError
 
 Command = tuple[str, Callable[[Words], Outcome]]
@@ -43,8 +42,7 @@ class LabFaults:
 
     def _cut(self, kind: str, words: Words) -> Outcome:
         config = self._run.cluster.config
-        groups = tuple(tuple(split_list([word])) for word in words.said)
-        links = LinksMeant(kind, groups).among(config.names, nodes_by_center(config))
+        links = LinksMeant.said(kind, words.said).among(config.names, nodes_by_center(config))
         options = ("--kind", words.options["kind"]) if "kind" in words.options else ()
         self._step("cut", *(f"{one}>{other}" for one, other in links), *options)
         fault = replace(self._run.cluster.faults[-1], kind=kind)

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 import msgspec
 from msgspec.structs import replace
 
-from kvctl.cluster.faults.fault_links import described_links, partition_links
+from kvctl.cluster.faults.fault_links import LinksMeant
 from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing, reweighing
-from kvctl.cluster.node_names import nodes_by_center, nodes_meant
+from kvctl.cluster.node_names import nodes_by_center
 from kvctl.errors import RefutedError
 from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.lab.claims.claim import read_claim
@@ -189,12 +189,9 @@ def slow(cluster: SteppedCluster, words: Words) -> None:
 
 
 def cut(cluster: SteppedCluster, words: Words) -> None:
-    names, centers = list(cluster.hosts), nodes_by_center(cluster.config)
-    if any(">" in word for word in words.said):
-        links = described_links(names, words.said, centers)
-    else:
-        sides = [nodes_meant(centers, word.split(",")) for word in words.said]
-        links = partition_links(names, sides)[0]
+    kind = "link" if any(">" in word for word in words.said) else "partition"
+    meant = LinksMeant.said(kind, words.said)
+    links = meant.among(list(cluster.hosts), nodes_by_center(cluster.config))
     cluster.cut_links(links, words.options.get("kind", ""))
 
 

@@ -126,8 +126,7 @@ def _wipe(view: ClusterView, node: str) -> Action:
 
 def _cut(command: str, view: ClusterView, *words: str, **options: bool) -> Action:
     """What `partition`, `isolate` or `link` does with these words."""
-    groups = tuple(tuple(split_list([word])) for word in words)
-    links = LinksMeant(command, groups).among(tuple(view.nodes), view.centers)
+    links = LinksMeant.said(command, words).among(tuple(view.nodes), view.centers)
 
     def perform(cluster: Cluster) -> ActionResult:
         fault_id = getattr(cluster, command)(*words, **options)
