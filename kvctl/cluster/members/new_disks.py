@@ -54,7 +54,7 @@ def _wait_for_vote(nodes: NodeCommands) -> bool:
     """
     for _ in looks(_ADMISSION_S, every_s=_ASK_PAUSE_S):
         answers = nodes.told(CHANGES)
-        if nodes.silent(answers) or not any(new_disks(answers, one) for one in answers.values()):
+        if nodes.silent(answers) or are_disks_known(answers):
             break
         if who_can_force(answers):
             return False
@@ -63,12 +63,24 @@ def _wait_for_vote(nodes: NodeCommands) -> bool:
 
 def _force(nodes: NodeCommands, caller: Caller) -> None:
     """Have one node admit them, unless another command was quicker; it tells the others."""
-    answers = nodes.told(CHANGES)
-    if not nodes.silent(answers) and (name := who_can_force(answers)):
-        disks = new_disks(answers, answers[name])
-        request = LostRequest(names=(), force_from=answers[name].epoch, new_disks=disks)
-        if nodes.ask_one(name, LOST, request).epoch > answers[name].epoch:  # not in kvctl 0.2.0
+    if forced := forced_admission(nodes):
+        name, request = forced
+        if nodes.ask_one(name, LOST, request).epoch != request.force_from:  # not in kvctl 0.2.0
             caller.notify("too many disks were new for a vote, so kvctl has admitted them.")
+
+
+def forced_admission(nodes: NodeCommands) -> tuple[str, LostRequest] | None:
+    """Whom to ask for what, if all nodes answer and no vote can admit the new disks."""
+    answers = nodes.told(CHANGES)
+    if nodes.silent(answers) or not (name := who_can_force(answers)):
+        return None
+    disks = new_disks(answers, answers[name])
+    return name, LostRequest(names=(), force_from=answers[name].epoch, new_disks=disks)
+
+
+def are_disks_known(answers: Answers) -> bool:
+    """Whether every node that answers knows the disks of all of them."""
+    return not any(new_disks(answers, one) for one in answers.values())
 
 
 def who_can_force(answers: Answers) -> str:

@@ -13,10 +13,11 @@ from functools import partial
 
 from msgspec.structs import asdict, replace
 
-from kvctl.cluster.members.new_disks import new_disks, who_can_force
+from kvctl.cluster.members.new_disks import are_disks_known, forced_admission
 from kvctl.cluster.members.settling import dispensable
 from kvctl.cluster.members.wanted import WantedChange
 from kvctl.cluster.node_names import check_names
+from kvctl.cluster.settings.config_changes import with_capacities
 from kvctl.experiments.bench.workload import KEY_PREFIX, WorkloadClient, WorkloadOptions
 from kvctl.lab.steps.air import Flight
 from kvctl.lab.steps.journal import Entry, EntryKind
@@ -383,11 +384,7 @@ class SteppedCluster(WatchedCluster):
             self._give_up(via, wanted.leaving)
         new = [self.add_machine(one.name, one.dc) for one in wanted.joining]
         self.change_members(via, add=new, remove=wanted.leaving, capacities=wanted.capacities)
-        nodes = tuple(
-            replace(one, capacity=wanted.capacities.get(one.name, one.capacity))
-            for one in self.config.nodes
-        )
-        self.config = replace(self.config, nodes=nodes)
+        self.config = with_capacities(self.config, wanted.capacities)
         if wanted.leaving:
             self._part_from(wanted.leaving)
 
@@ -413,17 +410,11 @@ class SteppedCluster(WatchedCluster):
     def _admit_new_disks(self) -> None:
         """Admit new disks without a vote if they are too many for one, as `kvctl node` does."""
         nodes = LabNodes(self)
-        answers = nodes.told(CHANGES)
-        if len(answers) < len(nodes.names) or not (via := who_can_force(answers)):
-            return
-        disks = new_disks(answers, answers[via])
-        self.note("", "too many disks are new for a vote, so they are admitted without one")
-        self.command(via, LOST, names=(), force_from=answers[via].epoch, new_disks=disks)
-
-        def is_known() -> bool:
-            return not any(new_disks(answers, one) for one in nodes.told(CHANGES).values())
-
-        self.run_until(is_known, AGREEING_S)
+        if forced := forced_admission(nodes):
+            via, request = forced
+            self.note("", "too many disks are new for a vote, so they are admitted without one")
+            self.command(via, LOST, **asdict(request))
+            self.run_until(lambda: are_disks_known(nodes.told(CHANGES)), AGREEING_S)
 
     def _give_up(self, via: str, names: Collection[str]) -> None:
         """Let the members agree that these disks never return."""
