@@ -84,11 +84,11 @@ class Run:
         return taken
 
     def _take(self, line: str) -> Taken:
-        told, time_s = len(self.cluster.journal), self.cluster.time_s
+        told, before = len(self.cluster.journal), _progress(self.cluster)
         try:
             _apply(self.cluster, line)
         except StoreError:
-            if (len(self.cluster.journal), self.cluster.time_s) != (told, time_s):
+            if _progress(self.cluster) != before:
                 self._cluster = None  # it failed half-way
             raise
         entries = tuple(self.cluster.journal[told:])
@@ -143,6 +143,11 @@ class Run:
                 _apply(follower, self.taken[follower.steps].line)
                 return True
         return False
+
+
+def _progress(cluster: SteppedCluster) -> tuple[int, float, int]:
+    """What has happened so far. Even a turn in which a node only refuses keeps a slow one busy."""
+    return len(cluster.journal), cluster.time_s, sum(one.turns for one in cluster.hosts.values())
 
 
 def _apply(cluster: SteppedCluster, line: str) -> None:

@@ -298,6 +298,13 @@ def test_a_step_that_is_not_possible_changes_nothing() -> None:
     assert [fault.id for fault in run.cluster.faults] == ["f1"], "as when the run is repeated"
 
 
+def test_a_step_that_a_slow_node_refuses_does_not_keep_it_busy() -> None:
+    run, repeated = (Run(None, ["slow n1 10ms"]) for _ in range(2))
+    with pytest.raises(StoreError):
+        run.take("cancel")
+    assert run.take("put cart a --via n1") == repeated.take("put cart a --via n1")
+
+
 @pytest.mark.slow
 def test_the_same_file_gives_the_same_run_whatever_the_hash_seed() -> None:
     code = (
