@@ -84,9 +84,7 @@ def line_of(fields: Any, place: int) -> HistoryLine:
     if not isinstance(fields, dict):
         raise msgspec.ValidationError("it has no fields")
     given = {name: value for name, value in fields.items() if value is not None}
-    key = given.get("key")
-    if isinstance(key, float) and key.is_integer():
-        key = int(key)
+    key = _whole(given.get("key"))
     known = {
         "index": place,
         "time": place,
@@ -209,4 +207,9 @@ def frozen_value(value: Any) -> Any:
         return frozen_value(set(frozen_value(list(value.items()))))
     if isinstance(value, set | frozenset):
         return tuple(sorted((frozen_value(one) for one in value), key=repr))
-    return value
+    return _whole(value)
+
+
+def _whole(value: Any) -> Any:
+    """3 for 3.0; anything else as it is."""
+    return int(value) if isinstance(value, float) and value.is_integer() else value

@@ -106,7 +106,7 @@ def test_a_history_means_the_same_however_other_tools_write_it(
     [operation] = History.read(file).operations
     assert (operation.invoked_ns, operation.completed_ns) == times
     assert (operation.invoked, operation.completed, operation.process) == (0, 1, 0)
-    assert (operation.key, operation.value, operation.final) == ("7", 3, False)
+    assert (operation.key, repr(operation.value), operation.final) == ("7", "3", False)
 
 
 def test_every_bad_line_is_told_and_the_message_names_the_first_ten() -> None:
