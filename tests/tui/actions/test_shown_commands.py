@@ -87,7 +87,7 @@ def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str 
         *(f"{command} n2" for command in about_nodes),
         *("partition n1,n2 n3", "link n1>n2 --drop", "heal", "heal f1", "node add --dc b"),
         *("node rm n2", "config set r=1 w=3 mode=strict", "hints hold", "hints release"),
-        *("handoff", "handoff n1", "merkle n1 n2", "repair", "repair n1,n2"),
+        *("handoff", "handoff n1", "merkle n1 n2", "repair", "repair n1,n2", "restart --all"),
     ):
         action = parse_command(line, VIEW, ())
         assert isinstance(action, Action)
@@ -102,12 +102,13 @@ def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str 
     ("line", "same"),
     [
         ("kill @b", "kill n2 n4"),
+        ("kill --all", "kill @a @b"),
         ("partition @a @b", "partition n1,n3,n5 n2,n4"),
         ("isolate @b", "partition n2,n4"),
         ("link n1>@b --drop", "link n1>n2 n1>n4 --drop"),
     ],
 )
-def test_a_data_center_means_its_nodes_behind_the_colon_too(line: str, same: str) -> None:
+def test_a_word_for_many_nodes_means_them_behind_the_colon_too(line: str, same: str) -> None:
     seen = cluster_seen()
     nodes = tuple(replace(one, dc="ab"[at % 2]) for at, one in enumerate(seen.nodes))
     view = view_after(replace(seen, nodes=nodes))
@@ -175,6 +176,7 @@ def test_every_command_of_kvctl_does_something_behind_the_colon_or_is_said_not_t
     assert CLI_COMMANDS.keys() - COMMANDS.keys() - set(pages) == IN_A_SHELL
     for name, page in (("status", "nodes"), ("events", "timeline"), ("status -o json", "nodes")):
         assert parse_command(name, VIEW, pages) == f"app.show_page('{page}')"
+    assert parse_command("logs n2", VIEW, pages) == "app.show_node('logs', 'n2')"
 
 
 def test_every_usage_is_one_that_kvctl_takes_and_a_shell_reads_as_words() -> None:

@@ -87,7 +87,7 @@ process after it."""
 
 
 def _on_nodes(name: str, view: ClusterView, node: str, *more: str) -> Action:
-    nodes = _nodes(view, (node, *more))
+    nodes = list(view.nodes) if node == "--all" and not more else _nodes(view, (node, *more))
     _, done, back, process = _ON_NODES[name]
 
     def perform(cluster: Cluster) -> ActionResult:
@@ -289,6 +289,11 @@ def _on_page(name: str, page: str) -> Command:
     return Command(name, f"the page {page}", lambda view, *_: f"app.show_page('{page}')")
 
 
+def _logs(view: ClusterView, node: str) -> str:
+    check_names(tuple(view.nodes), [node])
+    return f"app.show_node('logs', {node!r})"
+
+
 COMMANDS: dict[str, Command] = {
     **{
         name: Command(f"{name} NODE...", summary, partial(_on_nodes, name), _names)
@@ -335,6 +340,7 @@ COMMANDS: dict[str, Command] = {
     "events": _on_page("events", "timeline"),
     "faults": _on_page("faults", "timeline"),
     "metrics": _on_page("metrics", "load"),
+    "logs": Command("logs [NODE]", "the log of a node, or of all", _logs, _names),
     "help": Command("help", "keys and commands", lambda _: "app.help"),
     "quit": Command("quit", "leave; the cluster goes on", lambda _: "app.quit"),
 }
