@@ -27,6 +27,7 @@ from kvctl.lab.steps.usage import StepError
 from kvctl.lab.steps.watched_cluster import WatchedCluster
 from kvctl.lab.virtual_client import VirtualClient
 from kvctl.lab.virtual_hosts import WALL_START_MS, DeathStep
+from kvctl.output.text.counts import counted
 from kvctl.output.text.durations import format_duration
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -208,7 +209,7 @@ class SteppedCluster(WatchedCluster):
         """Let a client list keys, past the air."""
         with self._past_the_air():
             self.listed = list(VirtualClient(self).keys(prefix))
-        self.note("", f"the client finds {len(self.listed)} keys")
+        self.note("", f"the client finds {counted(len(self.listed), 'key')}")
 
     # ------------------------------------------------------------ messages
 

@@ -94,7 +94,7 @@ def test_what_the_list_shows_decides_what_can_be_settled() -> None:
         await show(written(CART, NOW_MS - 2000, 0), GONE)
         rows = [line.split() for line in dashboard.text.splitlines() if "apple" in line]
         assert rows[0][1:4] == ["cart:7", "2", "-"], "n2:2 may be newer"
-        await dashboard.play(("v t", None, "1 of 1 keys are left out"))
+        await dashboard.play(("v t", None, "1 key is left out"))
         await dashboard.press("escape", "t")
         assert "keeps " in dashboard.text, "escape took the mark away"
         await dashboard.press("escape")

@@ -21,6 +21,7 @@ from kvctl.dashboard.tui.actions.requests import (
 from kvctl.dashboard.view.picture.observation import KeyConflict, VersionSeen
 from kvctl.dashboard.view.questions.sibling_clocks import joined_lines, newest_of
 from kvctl.output.text.command_lines import command_words
+from kvctl.output.text.counts import counted
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
@@ -92,7 +93,7 @@ def settle_each(parts: Mapping[str, Action]) -> Action:
         writes = [line for line in action.preview if not line.startswith(DROPS)]
         preview.append(f"{brief_text(key)}  {brief_text(', '.join(writes))}")
     if len(parts) > PREVIEW_LINES_MAX:
-        preview.append(f"and {len(parts) - PREVIEW_LINES_MAX} more keys")
+        preview.append(f"and {counted(len(parts) - PREVIEW_LINES_MAX, 'more key')}")
     return _each(list(parts.values()), "keys are settled", preview)
 
 

@@ -25,6 +25,7 @@ from kvctl.dashboard.view.picture.observation import ConflictsSeen, KeyConflict
 from kvctl.dashboard.view.picture.state import ClusterView
 from kvctl.dashboard.view.questions.sibling_clocks import newest_of
 from kvctl.output.text.command_lines import command_words
+from kvctl.output.text.counts import counted
 
 AGAIN_AFTER_MS = 15_000
 """Time between scans for siblings while no node reports a change."""
@@ -212,8 +213,8 @@ class ConflictsPage(Page):
         chosen = [one for key, one in self._keys.items() if key in self._marked]
         chosen = chosen or [one for one in [self._to_settle()] if one is not None]
         parts = {one.key: action for one in chosen if (action := make(one)) is not None}
-        if len(parts) < len(chosen):
-            self.say(f"{len(chosen) - len(parts)} of {len(chosen)} keys are left out: {why_not}")
+        if left_out := len(chosen) - len(parts):
+            self.say(f"{counted(left_out, 'key is', 'keys are')} left out: {why_not}")
         if parts:
             self._counts = None
             self.host.do(settling.settle_each(parts))

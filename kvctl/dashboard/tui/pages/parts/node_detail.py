@@ -19,6 +19,7 @@ from kvctl.dashboard.tui.widgets.wrapped_text import TextPane
 from kvctl.dashboard.view.drawing.sparkline import sparkline
 from kvctl.dashboard.view.picture.state import NodeView
 from kvctl.dashboard.view.questions.load_history import recent_figures, steps_of
+from kvctl.output.text.counts import counted
 from kvctl.output.text.node_names import listed_names, natural_order
 from kvctl_node.protocol.status import StorageStats
 
@@ -70,17 +71,17 @@ def _lines(scene: Scene, node: NodeView) -> list[tuple[str, str]]:
         ("operations", _operations(scene, node)),
         (
             "traffic",
-            f"{count_text(round(rates.messages))} messages/s, {said.in_flight} requests in flight",
+            f"{counted(round(rates.messages), 'message')}/s, "
+            f"{counted(said.in_flight, 'request')} in flight",
         ),
         (
             "keys",
-            f"{count_text(said.keys)}, {said.conflicts} in conflict, "
-            f"{count_text(said.hints)} hints",
+            f"{said.keys:,}, {said.conflicts} in conflict, {counted(said.hints, 'hint')}",
         ),
         (
             "memtable",
             _bar(scene, node, lambda one: one.memtable_bytes)
-            + f"{count_text(storage.memtable_keys)} keys, "
+            + f"{counted(storage.memtable_keys, 'key')}, "
             f"{bytes_text(storage.memtable_bytes)}, "
             f"{storage.frozen_memtables} frozen",
         ),
@@ -88,7 +89,7 @@ def _lines(scene: Scene, node: NodeView) -> list[tuple[str, str]]:
         (
             "SSTables",
             _bar(scene, node, lambda one: one.sstable_bytes)
-            + f"{storage.sstables} with {count_text(storage.sstable_keys)} keys, "
+            + f"{storage.sstables} with {counted(storage.sstable_keys, 'key')}, "
             f"{bytes_text(storage.sstable_bytes)}",
         ),
         (
@@ -97,7 +98,8 @@ def _lines(scene: Scene, node: NodeView) -> list[tuple[str, str]]:
         ),
         (
             "background",
-            f"{storage.flushes} flushes, {storage.compactions} compactions"
+            f"{counted(storage.flushes, 'flush', 'flushes')}, "
+            + counted(storage.compactions, "compaction")
             + (", one due" if storage.compaction_due else "")
             + (f"; failing: {trouble}" if trouble else ""),
         ),
