@@ -4,9 +4,9 @@ Crashes, reboots, full disks and people leave things behind: processes in the re
 ended, processes of a deleted cluster, directories that never became a cluster. No data is lost by
 that, and most commands still work. The doctor reports it, and with `fix` cleans up.
 
-Two rules. Data is never deleted: what holds a node's database is reported and left to a person. And
-each cluster is examined under its lock, so that a cluster in the middle of being made, stopped or
-wiped is not taken for a broken one.
+Two rules. Data is never deleted: a node's database is reported and left to a person, unless it is
+that of a former member which has handed all over. And each cluster is examined under its lock, so
+that one in the middle of being made, stopped or wiped is not taken for a broken one.
 """
 
 from __future__ import annotations
@@ -30,12 +30,15 @@ from kvctl.cluster.home.exposure import (
 from kvctl.cluster.lifecycle.beside import WORDS_BESIDE, missing_beside, start_beside
 from kvctl.cluster.lifecycle.deferral import RESUME
 from kvctl.cluster.lifecycle.single_nodes import resume_nodes, stop_nodes
+from kvctl.cluster.members.settling import dispensable, resume_change
 from kvctl.cluster.observe.facts import DoctorFinding
+from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.processes.node_processes import (
     FoundNode,
     ProcessIdentity,
     end_processes,
     find_nodes,
+    running_among,
 )
 from kvctl.cluster.processes.other_versions import other_releases, still_run
 from kvctl.cluster.processes.ports import check_ports
@@ -51,7 +54,8 @@ from kvctl.errors import (
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_directory import NODES_FOLDER, read_exit_record
-from kvctl_node.errors import ConfigError
+from kvctl_node.errors import ConfigError, StoreError
+from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.runtime.security import CLIENT_KEY_NAME, create_keys, key_path
 from kvctl_node.storage.past_identity import read_past_identity
 
@@ -176,6 +180,7 @@ def _cluster_diagnoses(
         yield from _process_diagnoses(held, processes)
         yield from _overdue_diagnoses(held, processes)
         yield from _port_diagnoses(held, processes)
+        yield from _member_diagnoses(held, processes)
 
 
 def _leftover_diagnoses(directory: ClusterDirectory) -> Iterator[Diagnosis]:
@@ -338,6 +343,25 @@ def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
                 "resume it.",
                 partial(resume_nodes, held, [name]),
             )
+
+
+def _member_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:
+    """Servers that were to join or have left, and whose command was killed."""
+    if not held.config.members_changed:
+        return
+    try:
+        with NodeCommands(held.directory, held.config) as nodes:
+            answers = nodes.told(CHANGES, running_among(processes))
+    except StoreError:
+        return  # a key is gone, or they are of another version: found already
+    for name in dispensable(held.config.names, answers):
+        yield Diagnosis(
+            "no_member",
+            name,
+            f"{name} is left of a change of the members, and is no member.",
+            "end it, and take it out of the cluster.",
+            partial(resume_change, held),
+        )
 
 
 def _port_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:

@@ -10,6 +10,7 @@ import pytest
 import kvctl
 from kvctl.cluster.disk.held_state import HeldState, hold
 from kvctl.cluster.disk.locking import Caller, hold_lock
+from kvctl.cluster.home import Home
 from kvctl.cluster.members.beginning import declare_lost, start_new_servers
 from kvctl.cluster.members.wanted import joining, leaving
 from kvctl.cluster.observe.node_commands import NodeCommands
@@ -81,6 +82,15 @@ def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() 
         assert cluster.members.changes().epoch == 1
         cluster.remove_node("n3")
         assert cluster.client().get("k").value == b"v"
+
+
+def test_the_doctor_takes_away_a_server_that_a_killed_command_had_started() -> None:
+    with kvctl.Cluster(config=quick(UpOptions(nodes=1))) as cluster:
+        with hold(cluster.directory, Caller()) as held:
+            start_new_servers(held, joining(cluster.config).joining, timeout_s=30)
+        found = [one for one in Home(cluster.home).doctor(fix=True) if one.fixed]
+        assert [(one.kind, one.subject) for one in found] == [("no_member", "n2")]
+        assert cluster.nodes == ("n1",)
 
 
 def test_up_tidies_up_after_commands_that_were_killed_amid_a_change() -> None:
