@@ -7,7 +7,10 @@ import pytest
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes import other_versions, spawn
+from kvctl.cluster.processes.node_processes import end_processes, find_deferred
 from kvctl.cluster.processes.other_versions import THIS, Release
+from kvctl.cluster.settings.up_options import UpOptions
+from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node import VERSION
 
@@ -39,6 +42,20 @@ def test_nodes_of_another_version_are_named_until_they_are_restarted(
     assert findings["other_version"] is False
     two_nodes.restart("n2")
     assert not any(node.reason for node in two_nodes.status().nodes)
+
+
+def test_a_restart_replaces_what_an_earlier_version_left_waiting(
+    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It could not open the cluster any more, and so would never stop it."""
+    two_nodes.up(UpOptions(ttl_s=600))
+    [earlier] = find_deferred(two_nodes.directory.path)
+    monkeypatch.setattr(ClusterDirectory, "written_by", lambda _: EARLIER)
+    monkeypatch.setattr(ClusterDirectory, "is_of_earlier_layout", lambda _: True)
+    two_nodes.restart("n1")
+    [waiting] = find_deferred(two_nodes.directory.path)
+    end_processes([waiting])
+    assert waiting != earlier
 
 
 def test_beside_nodes_of_another_protocol_none_is_started_alone(
