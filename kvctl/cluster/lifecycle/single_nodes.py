@@ -24,7 +24,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from kvctl.cluster.disk.held_state import HeldState
-from kvctl.cluster.disk.older_data import upgrade_data
+from kvctl.cluster.disk.older_data import check_room, upgrade_data
 from kvctl.cluster.disk.run_state import RUNNING, STOPPED
 from kvctl.cluster.processes.node_processes import (
     GRACE_S,
@@ -151,6 +151,7 @@ def restart_nodes(
     """Stop the nodes cleanly and start them. Returns all of them."""
     names = held.chosen(wanted)
     refuse_strangers(held.processes(one for one in held.config.names if one not in names))
+    check_room(held.directory, names)
     stop_nodes(held, names)
     return start_nodes(held, names, timeout_s=timeout_s)
 

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -52,12 +52,13 @@ def test_a_store_killed_under_a_partition_opens_whole(home: Path) -> None:
     assert told == notes, "it is brought to the present format once"
 
 
+@pytest.mark.parametrize("command", [Cluster.up, Cluster.restart])
 def test_too_little_room_is_told_before_anything_changes(
-    home: Path, monkeypatch: pytest.MonkeyPatch
+    home: Path, monkeypatch: pytest.MonkeyPatch, command: Callable[[Cluster], object]
 ) -> None:
     before = {path: path.read_bytes() for path in home.rglob("*") if path.is_file()}
     usage = shutil.disk_usage(home)._replace(free=1_000_000)
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
     with pytest.raises(HomeError, match=r"takes \d MB of disk space: \d MB are missing"):
-        Cluster(name="shop", home=home).up()
+        command(Cluster(name="shop", home=home))
     assert {path: path.read_bytes() for path in home.rglob("*") if path.is_file()} == before
