@@ -49,6 +49,14 @@ def read_state(directory: ClusterDirectory) -> AutoscaleState:
         return AutoscaleState()
 
 
+def forget_added(directory: ClusterDirectory, name: str) -> None:
+    """A server is gone: a person may use its name again. Raises as `write_state`."""
+    state = read_state(directory)
+    if name in state.added:
+        added = tuple(one for one in state.added if one != name)
+        write_state(directory, msgspec.structs.replace(state, added=added))
+
+
 def write_state(directory: ClusterDirectory, state: AutoscaleState) -> None:
     """Raises `HomeError` if the file cannot be written."""
     write_private_file(directory.path / STATE_FILE, msgspec.json.encode(state))

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import msgspec
 
+from kvctl.cluster.autoscale.state import forget_added
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.lifecycle.single_nodes import stop_nodes
 from kvctl.cluster.observe.ask_nodes import Snapshots
@@ -104,6 +105,7 @@ def discard_node(held: HeldState, name: str, *, is_empty: bool) -> None:
     except OSError as error:
         raise HomeError(f"cannot move {path} away: {error.strerror}.") from error
     held.remember_of((name,), given_up=False)
+    forget_added(held.directory, name)
 
 
 def _free_place(folder: Path, name: str) -> Path:

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from kvctl.cluster.autoscale.state import AutoscaleState, read_state, write_state
 from kvctl.cluster.disk.held_state import HeldState
-from kvctl.cluster.members.settling import _follow_capacities, _follow_quorum
+from kvctl.cluster.members.settling import _follow_capacities, _follow_quorum, discard_node
 from kvctl.cluster.members.wanted import reweighing
 from kvctl.cluster.settings.config_changes import with_capacities
 from kvctl.cluster.settings.up_options import UpOptions, new_config
@@ -36,6 +37,13 @@ def test_autoscaling_keeps_as_many_servers_as_n_has_grown_to(tmp_path: Path) -> 
     held.save(replace(held.config, autoscale=AutoscaleConfig(enabled=True, min=2, max=2)))
     follow(held, 3)
     assert held.directory.load().autoscale == AutoscaleConfig(enabled=True, min=3, max=3)
+
+
+def test_a_name_that_is_free_again_is_no_longer_one_that_autoscaling_added(tmp_path: Path) -> None:
+    held = held_in(tmp_path, UpOptions(nodes=5))
+    write_state(held.directory, AutoscaleState(added=("n4", "n5")))
+    discard_node(held, "n4", is_empty=True)
+    assert read_state(held.directory).added == ("n5",)
 
 
 def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) -> None:
