@@ -4,7 +4,7 @@
        ▲                                    │
        └──────────starts again──────────────┘   if the watcher was killed
 
-Both end when autoscaling is switched off, or the cluster is stopped; `kvctl up` starts them again.
+Both end when autoscaling is switched off, or with `kvctl down`; `kvctl up` starts them again.
 
 The worker writes its state to `autoscale.json`, for `kvctl autoscale status` and for the next
 worker. It lists the servers that autoscaling added, because only those may be removed. A node
@@ -56,9 +56,9 @@ def run_keeper(role: str, cluster: Cluster) -> None:
 
 
 def is_wanted(cluster: Cluster) -> bool:
-    """Whether autoscaling is on, and the cluster is not stopped."""
+    """Whether autoscaling is on. That no node runs may be for a moment only."""
     try:
-        return cluster.config.autoscale.enabled and bool(cluster.running_pids())
+        return cluster.config.autoscale.enabled
     except StoreError:
         return False
 

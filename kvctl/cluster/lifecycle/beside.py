@@ -70,7 +70,7 @@ def steer_autoscaling(held: HeldState) -> None:
     running = find_deferred(held.directory.path, "--autoscale")
     if not held.config.autoscale.enabled:
         end_processes(running, grace_s=_GRACE_S)
-    elif not running:
+    elif not running and held.processes():
         start_autoscaling(held.directory)
 
 

@@ -9,7 +9,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from kvctl.cluster.autoscale.keeper import is_wanted
 from kvctl.cluster.autoscale.state import AutoscaleState, read_state, write_state
+from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.members.settling import _follow_capacities, _follow_quorum, discard_node
 from kvctl.cluster.members.wanted import reweighing
@@ -44,6 +46,12 @@ def test_a_name_that_is_free_again_is_no_longer_one_that_autoscaling_added(tmp_p
     write_state(held.directory, AutoscaleState(added=("n4", "n5")))
     discard_node(held, "n4", is_empty=True)
     assert read_state(held.directory).added == ("n5",)
+
+
+def test_autoscaling_goes_on_while_no_node_runs(tmp_path: Path) -> None:
+    held = held_in(tmp_path, UpOptions(nodes=3))
+    held.save(replace(held.config, autoscale=AutoscaleConfig(enabled=True)))
+    assert is_wanted(Cluster(name="shop", home=tmp_path))
 
 
 def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) -> None:
