@@ -140,7 +140,7 @@ def begin_change(
                 _wait_for_decision(nodes, wanted, after=begun.epoch, timeout_s=timeout_s)
         except BaseException as error:
             if not (is_asked and isinstance(error, IN_DOUBT)):
-                for name in names:
+                for name in set(names).intersection(held.config.names):
                     discard_node(held, name, is_empty=True)
                 held.save(msgspec.structs.replace(before, members_changed=True))
             raise

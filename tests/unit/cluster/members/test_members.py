@@ -22,6 +22,7 @@ from kvctl.errors import (
     ClusterUnreachableError,
     ContradictionError,
     NameTakenError,
+    PortTakenError,
     WaitTimeoutError,
 )
 from kvctl_node.config import ClusterConfig, NodeSpec
@@ -89,6 +90,15 @@ def test_a_plan_for_something_else_is_not_carried_out(
     held: Any = SimpleNamespace(directory=None, config=CONFIG)
     with pytest.raises(ContradictionError, match=why):
         begin_change(held, joining(CONFIG), version, timeout_s=1)
+
+
+def test_why_a_new_server_got_no_place_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(beginning, "NodeCommands", lambda *_: nullcontext())
+    monkeypatch.setattr(beginning, "plan_change", lambda *_: BEGUN)
+    monkeypatch.setattr(beginning, "find_ports", Mock(side_effect=PortTakenError("no port.")))
+    held: Any = SimpleNamespace(directory=None, config=CONFIG, save=Mock())
+    with pytest.raises(PortTakenError):
+        begin_change(held, joining(CONFIG), None, timeout_s=1)
 
 
 @pytest.mark.parametrize(
