@@ -39,7 +39,7 @@ def test_dashboards_behind_a_browser_are_read_only_unless_asked_otherwise() -> N
     words = shlex.split(
         web.dashboard_command(cluster="demo", replay=None, writable=False, ascii_only=False)
     )
-    assert words[1:] == ["-m", "kvctl", "-c", "demo", "dashboard", "--read-only"]
+    assert words[1:] == ["-P", "-m", "kvctl", "-c", "demo", "dashboard", "--read-only"]
     writable = web.dashboard_command(cluster="demo", replay=None, writable=True, ascii_only=True)
     assert "--read-only" not in writable and writable.endswith("--ascii")
 

@@ -30,7 +30,7 @@ class WebServerError(KvctlError):
 
 def dashboard_command(*, cluster: str, replay: str | None, writable: bool, ascii_only: bool) -> str:
     """The shell command for each browser tab."""
-    words = [sys.executable, "-m", "kvctl"]
+    words = [sys.executable, "-P", "-m", "kvctl"]
     if replay is None:
         words += ["-c", cluster]
     words.append("dashboard")
