@@ -144,7 +144,7 @@ class RequestLoop:
 
     def renew_map(self) -> None:
         """Ask for the map, since members may have changed. Waits for it, but not in a callback."""
-        self.upkeep.request_map(monotonic())
+        self.upkeep.renew_map(monotonic())
         if not self._turned_by:
             self.upkeep.await_map()
 

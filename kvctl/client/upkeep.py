@@ -47,12 +47,18 @@ class Upkeep:
     def begin(self) -> None:
         """From now on keep a map. Idempotent; does not block."""
         if self._map_request is None:
-            self.request_map(monotonic())
+            self._request_map(monotonic())
 
     def await_map(self) -> None:
         """Block until the map came or could not be had."""
         while self._map_request is not None and not self._map_request.done:
             self._loop.turn()
+
+    def renew_map(self, now: float) -> None:
+        """Ask for it, unless that was done a moment ago. Does not block."""
+        last = self._map_request
+        if last is None or now - last.started_at >= MAP_AFTER_FAILURE_S:
+            self._request_map(now)
 
     def doubt_map(self, now: float) -> None:
         """A connection broke: ask for the map soon."""
@@ -70,10 +76,9 @@ class Upkeep:
                 connection.probed_at = now
                 self._describe(now, via=connection.name)
         if now >= self._map_due_at and self._map_request.done:
-            self.request_map(now)
+            self._request_map(now)
 
-    def request_map(self, now: float) -> None:
-        """Does not block."""
+    def _request_map(self, now: float) -> None:
         self._map_due_at = now + MAP_REFRESH_S
         self._map_request = self._describe(now, via=None)
 

@@ -22,7 +22,7 @@ from kvctl.errors import ExitCode
 from kvctl.output.text.command_lines import wants_json
 
 LOOK_INTERVAL_S = 0.2
-KVCTL = (sys.executable, "-m", "kvctl")
+KVCTL = (sys.executable, "-P", "-m", "kvctl")
 
 
 class CommandResult(NamedTuple):

@@ -172,7 +172,8 @@ class Loader:
 
     def summary(self) -> str:
         """The same as a sentence."""
-        parts = [f"{self.loaded} records loaded in {format_duration(max(self.seconds, 0.001))}"]
+        records = "1 record" if self.loaded == 1 else f"{self.loaded} records"
+        parts = [f"{records} loaded in {format_duration(max(self.seconds, 0.001))}"]
         if self.refused:
             parts.append(f"{self.refused} refused")
         if self.indeterminate:
