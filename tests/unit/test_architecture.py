@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
@@ -378,3 +379,20 @@ def test_the_docstring_of_a_folder_names_all_that_lives_there(folder: Path) -> N
     there = {one.stem for one in folder.glob("[a-z]*.py")}
     there |= {one.parent.name for one in folder.glob("*/__init__.py")}
     assert there - shown == set()
+
+
+def test_no_folder_has_more_than_fourteen_modules_and_folders() -> None:
+    modules = [*sources("kvctl"), *sources("kvctl_node"), *sources("tests")]
+    named = {one for path in modules for one in (path, *path.parents) if ROOT in one.parents}
+    sizes = Counter(one.parent for one in named if one.name != "__init__.py")
+    assert [folder for folder, size in sizes.items() if size > 14] == []
+
+
+def test_no_function_has_more_than_sixty_lines() -> None:
+    assert [
+        f"{path.name}: {node.name}"
+        for path in (*sources("kvctl"), *sources("kvctl_node"))
+        for node in statements(tree_of(path))
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+        and (node.end_lineno or 0) - node.lineno >= 60
+    ] == []

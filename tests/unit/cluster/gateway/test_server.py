@@ -10,7 +10,7 @@ import pytest
 from kvctl.cluster.gateway.replies import bulk
 from kvctl.cluster.gateway.server import GatewayServer
 from kvctl.cluster.gateway.session import ANSWERS_MAX, UNSENT_BYTES_MAX
-from tests.unit.gateway.memory_batch import MemoryGateway
+from tests.unit.cluster.gateway.memory_batch import MemoryGateway
 
 LARGE = bytes(UNSENT_BYTES_MAX)
 

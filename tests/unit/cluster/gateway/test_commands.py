@@ -17,7 +17,7 @@ from kvctl.cluster.gateway.resp_parser import RespParser
 from kvctl.cluster.gateway.session import ANSWERS_MAX, Session
 from kvctl_node.errors import IndeterminateError, UnavailableError
 from tests.cli.fake_client import stored
-from tests.unit.gateway.memory_batch import IN_FLIGHT, MemoryGateway
+from tests.unit.cluster.gateway.memory_batch import IN_FLIGHT, MemoryGateway
 
 
 @pytest.fixture
