@@ -48,9 +48,7 @@ from kvctl_node.protocol.client_messages import (
     PutKind,
     ScanDone,
 )
-from kvctl_node.protocol.peer_messages import (
-    PeerMessage,
-)
+from kvctl_node.protocol.peer_messages import PeerMessage
 
 Answer = TypeVar("Answer")
 Reply = TypeVar("Reply")

@@ -29,18 +29,10 @@ from kvctl_node.ownership.topology.founding import founding_uuid
 from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.admin_messages import NewMember
-from kvctl_node.protocol.client_messages import (
-    ClientReply,
-    ClientRequest,
-)
-from kvctl_node.protocol.codec import (
-    decode_each_reply,
-    encode_frame,
-)
+from kvctl_node.protocol.client_messages import ClientReply, ClientRequest
+from kvctl_node.protocol.codec import decode_each_reply, encode_frame
 from kvctl_node.protocol.peer_frames import decode_requests
-from kvctl_node.protocol.peer_messages import (
-    PeerFrame,
-)
+from kvctl_node.protocol.peer_messages import PeerFrame
 
 WALL_START_MS = 1_700_000_000_000
 CLIENT = b"client"

@@ -14,10 +14,7 @@ from dataclasses import dataclass
 from kvctl.lab.virtual_time import VirtualTime
 from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.peer_frames import decode_peer_frame
-from kvctl_node.protocol.peer_messages import (
-    PeerFrame,
-    PeerMessage,
-)
+from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 
 Link = tuple[str, str]
 """(sender, receiver)."""

@@ -30,11 +30,7 @@ from kvctl.cluster.node_names import nodes_by_center
 from kvctl.cluster.observe.node_commands import Answer, Arguments, NodeCommands
 from kvctl.cluster.observe.status import locate
 from kvctl.cluster.processes.node_processes import running_among
-from kvctl.cluster_directory import (
-    ClusterDirectory,
-    make_private_directory,
-    write_private_file,
-)
+from kvctl.cluster_directory import ClusterDirectory, make_private_directory, write_private_file
 from kvctl.errors import HomeError
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_directory import FAULTS_FILE, NODES_FOLDER

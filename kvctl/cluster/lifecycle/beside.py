@@ -23,11 +23,7 @@ from kvctl.cluster.gateway.settings import (
     write_settings,
 )
 from kvctl.cluster.observe.ask_nodes import looks
-from kvctl.cluster.processes.node_processes import (
-    ProcessIdentity,
-    end_processes,
-    find_deferred,
-)
+from kvctl.cluster.processes.node_processes import ProcessIdentity, end_processes, find_deferred
 from kvctl.cluster.processes.ports import check_port
 from kvctl.cluster.processes.spawn import spawn_deferred, start_autoscaling
 from kvctl.cluster_directory import ClusterDirectory

@@ -25,12 +25,7 @@ from kvctl.cluster.processes.node_processes import (
 from kvctl.cluster.processes.other_versions import THIS
 from kvctl.cluster_directory import ClusterDirectory, make_private_directory
 from kvctl.errors import NodeStartError
-from kvctl_node.config.node_directory import (
-    EXIT_FILE,
-    EXIT_ROOM_FILE,
-    ExitRecord,
-    read_exit_record,
-)
+from kvctl_node.config.node_directory import EXIT_FILE, EXIT_ROOM_FILE, ExitRecord, read_exit_record
 
 _LAST_WORDS_CHARS = 400
 _HINT = "hint: "

@@ -7,12 +7,7 @@ from collections.abc import Callable, Mapping
 from msgspec.structs import replace
 
 from kvctl.cluster.members.giving_up import partitions_without
-from kvctl.cluster.members.wanted import (
-    WantedChange,
-    joining,
-    leaving,
-    replacing,
-)
+from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing
 from kvctl.cluster.observe.changes import changes_document
 from kvctl.cluster.observe.facts import DEAD, JOINING, LEAVING, PAUSED, UP
 from kvctl.cluster.observe.shares import ring_document

@@ -17,12 +17,7 @@ from typing import Any, Final, get_args
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut
 from kvctl_node.requests.puts.waiting_put import WaitingPut
-from kvctl_node.requests.request import (
-    Origin,
-    Reply,
-    RequestCoordinator,
-    Unfinished,
-)
+from kvctl_node.requests.request import Origin, Reply, RequestCoordinator, Unfinished
 
 RESOLUTION_MS: Final = 32
 """How much later than its deadline a request may be told of it, so that the node does not wake up

@@ -30,15 +30,8 @@ from kvctl_node.config.data_centers import Level, majority
 from kvctl_node.errors import CorruptRecordError, FailureKind
 from kvctl_node.ownership.ring.partition_map import Row
 from kvctl_node.ports import Instant, Position
-from kvctl_node.protocol.client_messages import (
-    ClientScan,
-    ScanDone,
-)
-from kvctl_node.protocol.peer_messages import (
-    ReplicaRefused,
-    ReplicaScan,
-    ReplicaScanReply,
-)
+from kvctl_node.protocol.client_messages import ClientScan, ScanDone
+from kvctl_node.protocol.peer_messages import ReplicaRefused, ReplicaScan, ReplicaScanReply
 from kvctl_node.replication.replica.key_range import (
     PAGE_KEYS_MAX,
     Entry,

@@ -16,12 +16,7 @@ from kvctl_node.ownership.topology.cluster_map import ClusterMap, is_quorum
 from kvctl_node.ownership.topology.founding import founding_map
 from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.protocol.admin_messages import NewMember
-from kvctl_node.protocol.client_messages import (
-    ClientGet,
-    ClientPut,
-    ClientReply,
-    ClientRequest,
-)
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, ClientRequest
 from tests.simulation.world.disk_oracle import DiskOracle
 from tests.simulation.world.map_watch import MapWatch
 from tests.simulation.world.oracle import Oracle, decoded

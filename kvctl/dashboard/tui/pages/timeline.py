@@ -19,13 +19,7 @@ from kvctl.dashboard.tui.widgets.glyphs import (
     column_heads,
 )
 from kvctl.dashboard.tui.widgets.key_names import Key
-from kvctl.dashboard.tui.widgets.tables.fixed_table import (
-    REST,
-    SCROLLBAR_WIDTH,
-    Cell,
-    Column,
-    Row,
-)
+from kvctl.dashboard.tui.widgets.tables.fixed_table import REST, SCROLLBAR_WIDTH, Cell, Column, Row
 from kvctl.dashboard.tui.widgets.tables.sorted_table import TailTable
 from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
 from kvctl.dashboard.view.drawing.space_time import (

@@ -12,12 +12,7 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from kvctl_node.causality.recent_requests import check_all_recent, fingerprint_of, mentions
-from kvctl_node.causality.siblings import (
-    StoredObject,
-    decode_object,
-    decode_objects,
-    digest_of,
-)
+from kvctl_node.causality.siblings import StoredObject, decode_object, decode_objects, digest_of
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ownership.ring.key_hash import PlacedKeys
 from kvctl_node.ports import Record

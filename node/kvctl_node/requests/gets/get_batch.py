@@ -15,12 +15,7 @@ from kvctl_node.requests.checks import RequestChecks
 from kvctl_node.requests.gets.get_coordinator import GetCoordinator
 from kvctl_node.requests.in_flight import RequestsInFlight
 from kvctl_node.requests.request import CoordinatingNode, Origin
-from kvctl_node.requests.request_batch import (
-    Grouping,
-    RequestBatch,
-    least_deadline_ms,
-    level_of,
-)
+from kvctl_node.requests.request_batch import Grouping, RequestBatch, least_deadline_ms, level_of
 from kvctl_node.requests.slots import SlotChooser
 
 OVERHEAD_BYTES = 32

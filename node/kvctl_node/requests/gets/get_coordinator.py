@@ -24,12 +24,7 @@ from kvctl_node.causality.siblings import decode_object
 from kvctl_node.config.data_centers import majority
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Instant, Record
-from kvctl_node.protocol.client_messages import (
-    ClientGet,
-    Failed,
-    GetDone,
-    RepairMode,
-)
+from kvctl_node.protocol.client_messages import ClientGet, Failed, GetDone, RepairMode
 from kvctl_node.protocol.peer_messages import (
     ReplicaGet,
     ReplicaGetReply,

@@ -18,20 +18,11 @@ from typing import Final
 import msgspec
 
 from kvctl_node.causality.causal_context import CausalContext
-from kvctl_node.causality.recent_requests import (
-    mentions,
-)
-from kvctl_node.causality.siblings import (
-    EMPTY_OBJECT,
-    decode_object,
-)
+from kvctl_node.causality.recent_requests import mentions
+from kvctl_node.causality.siblings import EMPTY_OBJECT, decode_object
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut, PutKind
-from kvctl_node.protocol.peer_messages import (
-    ReplicaGet,
-    ReplicaGetReply,
-    ReplicaSame,
-)
+from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaGetReply, ReplicaSame
 from kvctl_node.replication.replica.copies import Copy, Minted
 from kvctl_node.replication.replica.corrections import replace
 from kvctl_node.requests.read_round import ReadRound

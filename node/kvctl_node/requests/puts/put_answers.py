@@ -10,11 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvctl_node.causality.causal_context import (
-    fold_dot,
-    fold_gaps,
-    fold_version,
-)
+from kvctl_node.causality.causal_context import fold_dot, fold_gaps, fold_version
 from kvctl_node.causality.siblings import encode_context
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox

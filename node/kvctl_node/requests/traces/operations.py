@@ -14,12 +14,7 @@ from kvctl_node.causality.siblings import decode_object
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import OperationRow, OperationsAnswer
-from kvctl_node.protocol.client_messages import (
-    ClientReply,
-    Failed,
-    GetDone,
-    PutDone,
-)
+from kvctl_node.protocol.client_messages import ClientReply, Failed, GetDone, PutDone
 from kvctl_node.requests.slots import Slots
 
 KEPT_MAX = 64

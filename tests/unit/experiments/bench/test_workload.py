@@ -12,12 +12,7 @@ import pytest
 
 from kvctl.experiments.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl_node.errors import FailureKind, InvalidRequestError, ProtocolError
-from kvctl_node.protocol.client_messages import (
-    ClientGet,
-    ClientPut,
-    ClientReply,
-    GetDone,
-)
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, GetDone
 from tests.unit.client.scripted_node import ScriptedCluster, ScriptedNode
 
 SMALL = WorkloadOptions(seconds=86_400, warm_up_s=0, keys=64, in_flight=16, run=0x2A)

@@ -18,15 +18,7 @@ from kvctl_node.errors import CorruptRecordError, DataDirectoryError, DataFormat
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.database import PAGE_BYTES
 from kvctl_node.storage.engine import SqliteStorageEngine
-from tests.unit.node.storage.stores import (
-    CONFIG,
-    fill,
-    flush,
-    flushed,
-    holds,
-    open_engine,
-    record,
-)
+from tests.unit.node.storage.stores import CONFIG, fill, flush, flushed, holds, open_engine, record
 
 TABLES, LOG = range(40), range(40, 60)
 """What lies in the SSTables of `store`, and what lies in its commit log."""

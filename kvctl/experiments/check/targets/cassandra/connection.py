@@ -45,12 +45,7 @@ from cassandra.query import tuple_factory
 from kvctl.experiments.check.targets.cassandra.login import login, tls
 from kvctl.experiments.check.targets.store_url import StoreUrl
 from kvctl.experiments.check.targets.target import Asked
-from kvctl_node.errors import (
-    IndeterminateError,
-    InvalidRequestError,
-    StoreError,
-    UnavailableError,
-)
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 CONNECT_TIMEOUT_S = 10.0
 REQUEST_TIMEOUT_S = 10.0

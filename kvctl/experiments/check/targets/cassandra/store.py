@@ -20,13 +20,7 @@ from cassandra.query import PreparedStatement
 from cassandra.timestamps import MonotonicTimestampGenerator
 
 from kvctl.experiments.check.targets.cassandra.connection import answer_of, failure_of
-from kvctl.experiments.check.targets.store import (
-    Reading,
-    Record,
-    Request,
-    Store,
-    bytes_of,
-)
+from kvctl.experiments.check.targets.store import Reading, Record, Request, Store, bytes_of
 from kvctl_node.errors import StoreError
 
 PAGE_TIMEOUT_S = 60.0

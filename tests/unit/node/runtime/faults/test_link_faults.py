@@ -10,12 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.protocol.link_fault import (
-    DELAY_MAX_MS,
-    LinkFault,
-    decode_faults,
-    encode_faults,
-)
+from kvctl_node.protocol.link_fault import DELAY_MAX_MS, LinkFault, decode_faults, encode_faults
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
 from kvctl_node.runtime.faults.link_faults import LinkFaults
 from tests.unit.node.runtime.runtime_fixtures import parse_fault
