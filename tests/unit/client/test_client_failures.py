@@ -102,6 +102,7 @@ def test_nodes_that_accept_but_never_speak_are_passed_over(
             assert cluster.client().put("k", b"v").coordinator == "n3"
 
 
+@pytest.mark.slow
 def test_a_put_that_was_never_sent_is_unreachable_and_not_indeterminate(
     cluster: ScriptedCluster,
 ) -> None:
@@ -122,6 +123,7 @@ def test_a_node_without_a_readable_key_is_passed_over(cluster: ScriptedCluster) 
 # ---------------------------------------------------------------- lost attempts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["hang up", "fall silent"])
 @pytest.mark.parametrize("applying", [True, False])
 def test_a_lost_put_is_retried_under_its_identity_and_applied_once(
@@ -217,6 +219,7 @@ def test_a_late_success_is_not_taken_for_that_of_a_retry_at_the_same_node(
     assert all(one.deadline_ms <= time.time() * 1000 for one in cluster.received(ClientPut))
 
 
+@pytest.mark.slow
 def test_a_put_has_no_second_attempt_where_the_first_could_not_expire_in_time(
     cluster: ScriptedCluster,
 ) -> None:
@@ -240,6 +243,7 @@ def test_no_attempt_of_a_put_outlives_its_share(left_s: float, skew_s: float, wr
         assert node_s >= ATTEMPT_LEAST_S
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("deed", "options", "code", "hint"),
     [
@@ -259,6 +263,7 @@ def test_a_request_that_nobody_answers_says_what_may_have_been_applied_and_be_do
     assert hint in caught.value.hint
 
 
+@pytest.mark.slow
 def test_a_put_lost_before_the_whole_cluster_went_down_is_indeterminate(
     cluster: ScriptedCluster,
 ) -> None:
@@ -275,6 +280,7 @@ def test_a_put_lost_before_the_whole_cluster_went_down_is_indeterminate(
     killer.join(DEADLINE_S)
 
 
+@pytest.mark.slow
 def test_a_refusal_after_a_lost_attempt_leaves_the_put_indeterminate(
     cluster: ScriptedCluster,
 ) -> None:
@@ -291,6 +297,7 @@ def test_a_refusal_after_a_lost_attempt_leaves_the_put_indeterminate(
         cluster.client(timeout_s=1.0).put("k", b"v")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_late_answer_good", [True, False])
 def test_of_a_node_that_is_late_only_a_success_counts_and_only_once_the_retry_is_over(
     cluster: ScriptedCluster, is_late_answer_good: bool

@@ -109,6 +109,7 @@ def test_via_a_node_that_is_down_is_an_error_and_no_failover(cluster: ScriptedCl
     assert not cluster.received(ClientPut)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["hang up", "fall silent"])
 def test_via_a_node_that_did_not_answer_asks_the_same_node_again(
     cluster: ScriptedCluster, what: str

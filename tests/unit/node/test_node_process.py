@@ -204,6 +204,7 @@ def test_every_start_has_a_higher_generation_than_any_known_one(
     assert epochs[2] == epochs[1]
 
 
+@pytest.mark.slow
 def test_a_node_serves_as_its_own_process_and_stops_cleanly_when_told(home: Home) -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "kvctl_node", *home.arguments()], stderr=subprocess.PIPE, text=True

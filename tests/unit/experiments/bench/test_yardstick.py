@@ -25,6 +25,7 @@ def test_it_waits_while_a_node_merges_tables_and_not_for_one_that_is_down(
     assert client.status.call_count == 5
 
 
+@pytest.mark.slow
 def test_the_yardstick_measures_both_depths_and_leaves_nothing_running() -> None:
     before = set(psutil.Process().children())
     measured = measure_echo(seconds=0.1)

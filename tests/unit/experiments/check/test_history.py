@@ -55,9 +55,11 @@ def test_an_operation_has_both_its_ends_and_one_without_an_end_may_come_at_any_t
         (line(type="ok"), "Line 1 ends a read that process 0 never began."),
         (line() + line(1, type="ok", f="write"), "Line 2 ends write of k, but process 0 began"),
         (line() + line(0, process="1"), "Line 2 has index 0 after 0; they must grow."),
-        (
+        pytest.param(
             line().replace("null", "[" * 1_000_000 + "]" * 1_000_000),
             "Line 1 is not a line of a history: ",
+            marks=pytest.mark.slow,
+            id="nested too deeply",
         ),
         (
             line(process='"nemesis"').replace("null", '{"id":1,"hits":"x"}'),

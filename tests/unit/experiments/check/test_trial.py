@@ -226,6 +226,7 @@ class SlowToMend(MemoryTarget):
         yield 1
 
 
+@pytest.mark.slow
 def test_faults_do_not_pile_up_when_mending_takes_long() -> None:
     target = SlowToMend()
     planned = [

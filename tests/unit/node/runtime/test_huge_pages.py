@@ -114,6 +114,7 @@ def test_memory_in_use_by_half_stays(memory: mmap.mmap, settings: Path) -> None:
     assert in_large_pages(memory) == 0
 
 
+@pytest.mark.slow
 @on_demand
 def test_the_heap_is_gone_through_when_memory_is_new(memory: mmap.mmap, settings: Path) -> None:
     pages = HugePages(settings=settings)

@@ -59,6 +59,7 @@ def test_a_low_soft_limit_is_raised_as_far_as_the_hard_one_allows() -> None:
     assert limited(FEW, 3 * FEW, "-c", program).stdout.strip() == str(FEW), "high enough already"
 
 
+@pytest.mark.slow
 def test_a_server_of_many_takes_as_many_connections_as_the_hard_limit_leaves() -> None:
     program = (
         "from kvctl_node.runtime.open_files import allow_connections; import resource;"
