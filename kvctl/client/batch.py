@@ -14,7 +14,7 @@ caller names none.
 Callbacks run between passes, in this thread. They may submit (the slot of the request that is done
 is free already) but not wait. A failure is kept in its `Pending` and counted in `failed`: nothing
 is raised on leaving the block, which waits for everything that is outstanding. An exception in the
-block ends all that at once: such a write may or may not be stored.
+block ends all that at once: such a write may or may not be stored, and `failed` does not count it.
 
 With `ordered`, two requests of one key are never in flight together. The second is sent when the
 first has succeeded or failed. A put with `joins` is not sent if the first has failed: it fails,

@@ -64,7 +64,8 @@ class Router:
         self._rng = rng
         self._partition_of: Callable[[bytes], int] | None = None
         self._healthy_owners: list[tuple[Connection, ...] | None] = []
-        self._centers = {spec.name: spec.dc for spec in config.nodes}
+        self.centers = {spec.name: spec.dc for spec in config.nodes}
+        """Node → its data center; those that join later are added before their map is set."""
         usual = [0] if config.level == "local" else []
         self._local = frozenset([int(Level.LOCAL), *usual] if centers else ())
         """What a put has in the place of W that waits for its coordinator's data center only."""
@@ -83,8 +84,8 @@ class Router:
             self._healthy_owners = [None] * len(self.map.ring.owners)
 
     def is_far(self, name: str) -> bool:
-        """Whether a node may be in another data center: one that joined later may be anywhere."""
-        return self._centers.get(name, "") != self._own
+        """Whether a node is known to be in another data center than the client."""
+        return self.centers.get(name, self._own) != self._own
 
     def quick(self, pending: Pending, rotation: int) -> Connection | None:
         """A healthy owner of the key; None if there is none or no map. HOT PATH.
@@ -178,9 +179,7 @@ class Router:
         request, silent = pending.request, pending.unanswered_by
         if not (silent and isinstance(request, ClientPut) and request.w in self._local):
             return True
-        if silent not in self._centers:
-            return connection.name == silent
-        return self._centers.get(connection.name) == self._centers[silent]
+        return self.centers.get(connection.name) == self.centers.get(silent)
 
     def _find_healthy_owners(self, partition: int) -> tuple[Connection, ...]:
         assert self.map is not None

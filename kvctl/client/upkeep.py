@@ -109,4 +109,5 @@ class Upkeep:
         for name in [name for name in connections if name not in known.clients]:
             if connections[name].socket is None:
                 del connections[name]
+        self._loop.router.centers.update(reply.centers)
         self._loop.router.set_map(known)

@@ -207,6 +207,8 @@ class Description(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=36
     """N, R, W, mode."""
     clients: dict[str, str]
     """Member name → client endpoint."""
+    centers: dict[str, str] = {}
+    """Member name → its data center; empty if the cluster has one. Since 0.3.0."""
 
 
 class StatusDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=37):

@@ -10,7 +10,7 @@ from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.config import LimitsConfig
 from kvctl_node.config.data_centers import Level
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import GetDone, PutDone
+from kvctl_node.protocol.client_messages import ClientDescribe, GetDone, PutDone
 from kvctl_node.protocol.peer_messages import (
     PeerMessage,
     RelayedPut,
@@ -285,3 +285,8 @@ def test_the_schedule_catches(mistake: Variant, monkeypatch: pytest.MonkeyPatch)
     mistake(monkeypatch)
     with pytest.raises(AssertionError):
         CAUGHT_BY[mistake]()
+
+
+def test_clients_are_told_the_center_of_each_member(cluster: VirtualCluster) -> None:
+    cluster.send("n1", ClientDescribe(1))
+    assert cluster.answer(1).centers == dict.fromkeys(A, "a") | dict.fromkeys(B, "b")

@@ -91,6 +91,7 @@ class SharedStore:
         self.applied: dict[tuple[int, int], bytes] = {}
         self.ring = first_ring([Server(name) for name in NAMES], partitions=PARTITIONS, n=3)
         self.endpoints: dict[str, str] = {}
+        self.centers: dict[str, str] = {}
 
     def answer(self, node: str, request: ClientRequest) -> ClientReply:
         """The answer of a healthy cluster."""
@@ -104,7 +105,8 @@ class SharedStore:
             return self.page(request)
         if isinstance(request, ClientDescribe):
             ring, quorum = self.ring.to_document(), (3, 2, 2, "sloppy")
-            return Description(request.id, CLUSTER_ID, "test", ring, quorum, dict(self.endpoints))
+            members = dict(self.endpoints), self.centers
+            return Description(request.id, CLUSTER_ID, "test", ring, quorum, *members)
         if isinstance(request, ClientStatus):
             return StatusDone(request.id, NodeSnapshot(name=node))
         assert isinstance(request, ClientSetQuorum)

@@ -7,7 +7,9 @@ from random import Random
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
+from kvctl.client.client import Client
 from kvctl.client.cluster_map import ClusterMap
 from kvctl.client.connection import GATHER_FROM, Connection
 from kvctl.client.request import Pending, PendingGet, PendingPut
@@ -35,12 +37,8 @@ FEW, CROWD = CROWDED_FROM - 1, CROWDED_FROM
 
 @pytest.fixture
 def router() -> Router:
-    return router_of(ClusterConfig(tuple(map(NodeSpec, NAMES))))
-
-
-def router_of(config: ClusterConfig) -> Router:
     """It knows the ring, and has a connection to each node."""
-    router = Router(config, None, Random(1))
+    router = Router(ClusterConfig(tuple(map(NodeSpec, NAMES)), cluster_id="c1"), None, Random(1))
     for name in NAMES:
         router.connections[name] = Connection(name, "", Mock())
         router.connections[name].ready(0.0)
@@ -131,10 +129,15 @@ def test_requests_that_nobody_answers_are_not_waited_for(cluster: ScriptedCluste
     assert sum(one.under_way for one in client.loop.router.connections.values()) == in_flight
 
 
-def test_a_node_that_joined_after_the_client_was_made_may_be_in_any_data_center() -> None:
-    """n3 is the one that the client knows to be near; it has never heard of n1 and n2."""
-    config = ClusterConfig((NodeSpec("n3", dc="a"),), replicas={"a": 1, "b": 2}, level="local")
-    router, put = router_of(config), a_put(PutKind.OVERWRITE)
-    assert router.quick(put, 0) is router.choose(put, 0.0) is router.connections["n3"]
-    put.node = put.unanswered_by = "n1"
-    assert not router.others_left(put), "only its own center can tell what became of the put"
+@pytest.mark.parametrize("dc", ["bab", "bba"])
+def test_a_client_learns_in_which_center_a_node_has_joined(
+    cluster: ScriptedCluster, dc: str
+) -> None:
+    """It was made when there was only n1, which is far from it."""
+    config = cluster.config(dc=dc)
+    cluster.store.centers = config.centers
+    near = NAMES[dc.index("a")]
+    with Client(replace(config, nodes=config.nodes[:1]), cluster.keys_dir, dc="a") as client:
+        for name in NAMES:
+            client.get("k", via=name)
+        assert {client.get(f"k{number}").coordinator for number in range(9)} == {near}

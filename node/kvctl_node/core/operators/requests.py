@@ -68,6 +68,7 @@ class OperatorRequests(msgspec.Struct, frozen=True):
                 self.ring.for_clients.to_document(),
                 (quorum.n, quorum.r, quorum.w, quorum.mode),
                 self.addresses.client_endpoints(self.ring.map.members),
+                dict(self.ring.centers),
             ),
         )
 
