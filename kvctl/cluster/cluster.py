@@ -28,7 +28,7 @@ from kvctl.cluster.disk.run_state import STOPPED
 from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected, Network
 from kvctl.cluster.gateway.settings import GatewaySettings
 from kvctl.cluster.lifecycle import beside, deferral, single_nodes
-from kvctl.cluster.lifecycle.bring_up import bring_up, restart, take_down
+from kvctl.cluster.lifecycle.bring_up import bring_up, take_down
 from kvctl.cluster.lifecycle.earlier_names import Supervisor
 from kvctl.cluster.members.members import Members
 from kvctl.cluster.members.wanted import joining, leaving, replacing
@@ -282,7 +282,9 @@ class Cluster:
         """
         if not rolling:
             with self._held() as held:
-                return restart(held, nodes, timeout_s=self.timeout_s if wait else None)
+                return single_nodes.restart_nodes(
+                    held, nodes, timeout_s=self.timeout_s if wait else None
+                )
         names = self._state.chosen(nodes)
         for name in names:
             self.wait("converged", timeout_s=self.timeout_s)

@@ -7,7 +7,6 @@ command that dies half-way leaves a registry that is right about what was done s
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cached_property
@@ -24,12 +23,11 @@ from kvctl.cluster.processes.node_processes import (
     FoundNode,
     ProcessIdentity,
     ProcessState,
-    end_processes,
-    find_deferred,
     find_nodes,
     running_among,
     state_of,
 )
+from kvctl.cluster.processes.spawn import replace_deferred
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.output.text.name_lists import split_list
 from kvctl_node import VERSION
@@ -67,15 +65,8 @@ class HeldState:
                 f"from now on, versions before {VERSION} cannot open the cluster "
                 f"{config.name} any more; kvctl help upgrade says what that means."
             )
-            self._end_left_behind()
+            replace_deferred(self.directory)
         self.config = self.directory.save(config)
-
-    def _end_left_behind(self) -> None:
-        """End the processes beside the nodes, which are shut out, too; `up` and `restart` start
-        them anew. What is deferred for single nodes would not be, and is left alone."""
-        spared = {one.deferred.id for one in self.run.nodes.values() if one.deferred}
-        others = [one for one in find_deferred(self.directory.path) if one.pid != os.getpid()]
-        end_processes([one for one in others if one.nonce not in spared])
 
     def chosen(self, wanted: Sequence[str]) -> tuple[str, ...]:
         """The named nodes, without repetition; all if none is named. `n1,n2` names two, `@b`

@@ -1,6 +1,6 @@
 """The processes beside the nodes: the gateway (`kvctl.cluster.gateway`), and those of autoscaling.
 
-They stop with the cluster. Killed, they stay dead until `kvctl up` or `kvctl restart`, and
+They stop with the cluster. Killed, they stay dead until `kvctl up`, as a node does, and
 `kvctl status` and `kvctl doctor` say so.
 """
 

@@ -6,7 +6,7 @@ Repeating it is safe. A cluster that could not be made leaves no directory behin
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 import msgspec
@@ -42,7 +42,12 @@ def bring_up(
             started, lost_port = start_all(held, timeout_s=timeout_s)
         finally:  # nodes that were not ready in time run all the same
             expiry = deferral.keep_expiry(held, options.ttl_s)
-        troubles = _start_missing_beside(held)
+        troubles = []
+        for name in missing_beside(held):
+            try:
+                start_beside(held, name)
+            except StoreError as error:
+                troubles.append(f"{WORDS_BESIDE[name]} does not run: {error.message}")
         if held.config.members_changed:
             resume_change(held)
         said = {name: held.snapshots[name] for name in held.config.names if name in held.snapshots}
@@ -66,7 +71,7 @@ def bring_up(
                 for name, one in said.items()
                 if one.state == "read-only"
             )
-            + troubles
+            + tuple(troubles)
             + ((outdated,) if others else ()),
             nodes=held.config.names,
             quorum=held.config.quorum,
@@ -74,27 +79,6 @@ def bring_up(
             seconds=round(time.monotonic() - began_s, 3),
             ends_in_s=None if expiry is None else expiry.due_ms / 1000 - time.time(),
         )
-
-
-def restart(held: HeldState, nodes: Sequence[str], *, timeout_s: float | None) -> tuple[str, ...]:
-    """`Cluster.restart`. It is the way to a new version, so it starts what is missing beside the
-    nodes, as `up` does."""
-    restarted = single_nodes.restart_nodes(held, nodes, timeout_s=timeout_s)
-    deferral.keep_expiry(held, None)
-    for trouble in _start_missing_beside(held):
-        held.caller.warn(trouble)
-    return restarted
-
-
-def _start_missing_beside(held: HeldState) -> tuple[str, ...]:
-    """Returns a sentence for each that could not be started."""
-    troubles = []
-    for name in missing_beside(held):
-        try:
-            start_beside(held, name)
-        except StoreError as error:
-            troubles.append(f"{WORDS_BESIDE[name]} does not run: {error.message}")
-    return tuple(troubles)
 
 
 @contextmanager

@@ -250,13 +250,18 @@ def words_for(process: psutil.Process) -> str:
 def find_deferred(directory: Path, flag: str = "--nonce") -> list[ProcessIdentity]:
     """The processes that were left behind to do something to this cluster, or those with a flag:
     `--autoscale` watches the load, `--gateway` serves other clients."""
-    found = []
+    return [one for one, arguments in deferred_arguments(directory).items() if flag in arguments]
+
+
+def deferred_arguments(directory: Path) -> dict[ProcessIdentity, list[str]]:
+    """The same processes, each with what it was told."""
+    found = {}
     for pid, arguments in _command_lines():
         options = module_options(arguments, DEFERRED_MODULE)
-        if {"--nonce", flag} <= options.keys() and Path(
-            options.get("--directory", "")
-        ) == directory:
-            found.append(ProcessIdentity(pid, start_time_s(pid), options["--nonce"]))
+        place = options.get("--directory")
+        if place and "--nonce" in options and Path(place).resolve() == directory.resolve():
+            identity = ProcessIdentity(pid, start_time_s(pid), options["--nonce"])
+            found[identity] = arguments[arguments.index(DEFERRED_MODULE) + 1 :]
     return found
 
 

@@ -7,6 +7,7 @@ off the module path. `readiness` waits until the node serves.
 
 from __future__ import annotations
 
+import os
 import secrets
 import subprocess
 import sys
@@ -20,6 +21,8 @@ from kvctl.cluster.processes.node_processes import (
     NODE_MODULE,
     ProcessIdentity,
     adopt,
+    deferred_arguments,
+    end_processes,
     start_time_s,
 )
 from kvctl.cluster.processes.other_versions import THIS
@@ -79,14 +82,29 @@ def spawn_deferred(directory: ClusterDirectory, what: str, *options: str, due_ms
     """
     nonce = secrets.token_hex(16)
     arguments = ["--directory", str(directory.path), "--nonce", nonce, "--due-ms", str(due_ms)]
+    _start_deferred(directory, what, [*arguments, *options])
+    return nonce
+
+
+def _start_deferred(directory: ClusterDirectory, what: str, arguments: list[str]) -> None:
     spawn_detached(
         DEFERRED_MODULE,
-        [*arguments, *options],
+        arguments,
         working_directory=Path("/"),  # it must not keep a removed directory busy
         stderr_path=directory.path / f"deferred-{what}.log",
         what="the process that acts later",
     )
-    return nonce
+
+
+def replace_deferred(directory: ClusterDirectory) -> None:
+    """Start anew, with the same arguments, what an earlier version has left running beside the
+    nodes: it is about to be shut out of the cluster. Raises `NodeStartError`."""
+    earlier = deferred_arguments(directory.path)
+    others = {one: arguments for one, arguments in earlier.items() if one.pid != os.getpid()}
+    end_processes(list(others))
+    for arguments in others.values():
+        if "worker" not in arguments:  # of autoscaling: its watcher starts it
+            _start_deferred(directory, "gateway" if "--gateway" in arguments else "anew", arguments)
 
 
 def see_members_through(directory: ClusterDirectory) -> None:

@@ -44,7 +44,7 @@ def test_nodes_of_another_version_are_named_until_they_are_restarted(
     assert not any(node.reason for node in two_nodes.status().nodes)
 
 
-def test_a_restart_replaces_what_an_earlier_version_left_waiting(
+def test_the_first_write_replaces_what_an_earlier_version_left_waiting(
     two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It could not open the cluster any more, and so would never stop it."""
@@ -55,7 +55,7 @@ def test_a_restart_replaces_what_an_earlier_version_left_waiting(
     two_nodes.restart("n1")
     [waiting] = find_deferred(two_nodes.directory.path)
     end_processes([waiting])
-    assert waiting != earlier
+    assert waiting.pid != earlier.pid and waiting.nonce == earlier.nonce
 
 
 def test_beside_nodes_of_another_protocol_none_is_started_alone(
