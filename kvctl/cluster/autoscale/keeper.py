@@ -114,8 +114,9 @@ class Worker:
         config = self._directory.load()
         if config.autoscale != self._settings:
             self._settings, self._law = config.autoscale, AutoscaleLaw(config.autoscale)
-        # Who is gone is forgotten: a person may use the name again.
-        self._remember_added([name for name in self._state.added if name in config.names])
+        # Who is gone is forgotten, also by the command that removed it: the name may be used again.
+        added = read_state(self._directory).added
+        self._remember_added([name for name in added if name in config.names])
         status = self._cluster.status()
         with NodeCommands(self._directory, config) as nodes:
             changes = nodes.told(CHANGES)
