@@ -17,6 +17,8 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.disk.locking import LockHolder, hold_lock, is_held, read_holder
 from kvctl.cluster.disk.run_state import RUNNING, ClusterRun, NodeRun, Registry, RegistryError
@@ -37,6 +39,7 @@ from kvctl.cluster.processes.node_processes import (
     FoundNode,
     ProcessIdentity,
     end_processes,
+    find_deferred,
     find_nodes,
     running_among,
 )
@@ -327,7 +330,7 @@ def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
             held.config.name,
             f"the cluster {held.config.name} was to stop itself and still runs.",
             "stop it.",
-            partial(stop_nodes, held),
+            partial(_stop_all, held),
         )
     for name, known in held.run.nodes.items():
         if known.deferred is None or known.deferred.due_ms >= late_ms:
@@ -345,6 +348,13 @@ def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
             )
 
 
+def _stop_all(held: HeldState) -> None:
+    """The nodes, and what runs beside them."""
+    stop_nodes(held)
+    held.remember_cluster(replace(held.run, expiry=None))
+    end_processes(find_deferred(held.directory.path))
+
+
 def _member_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:
     """Servers that were to join or have left, and whose command was killed."""
     if not held.config.members_changed:
@@ -354,6 +364,8 @@ def _member_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnos
             answers = nodes.told(CHANGES, running_among(processes))
     except StoreError:
         return  # a key is gone, or they are of another version: found already
+    if any(one.voting for one in answers.values()):
+        return  # the next map may name them
     for name in dispensable(held.config.names, answers):
         yield Diagnosis(
             "no_member",

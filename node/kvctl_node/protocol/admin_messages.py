@@ -317,6 +317,8 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """Keys that it holds in these."""
     capacities: dict[str, float] = {}
     """Member → its capacity. A change sets it with its last step."""
+    voting: bool = False
+    """Whether it was asked for a next map, or has accepted one, that is not decided yet."""
 
 
 class NewMember(msgspec.Struct, frozen=True, kw_only=True):

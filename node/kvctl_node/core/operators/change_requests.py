@@ -88,6 +88,7 @@ class ChangeRequests(msgspec.Struct, frozen=True):
             lacking=tuple(sorted(gaining)),
             arrived=self.replica.merkle.undeleted_in(gaining),
             capacities={one.name: one.capacity for one in newest.members},
+            voting=agreement.is_voting,
         )
 
     def _held(self) -> tuple[int, int]:

@@ -136,14 +136,14 @@ class Agreement:
                 self._outbox.send(self._rng.choice(peers), self.status())
 
     @property
+    def is_voting(self) -> bool:
+        """Whether a next map is wished for here, or accepted."""
+        return self.wish is not None or bool(self.acceptor.vote.document)
+
+    @property
     def _has_work(self) -> bool:
         """Whether somebody has to propose something."""
-        return (
-            self.wish is not None
-            or bool(self.acceptor.vote.document)
-            or self.chain.newest.has_work
-            or self.knows_new_disk
-        )
+        return self.is_voting or self.chain.newest.has_work or self.knows_new_disk
 
     @property
     def knows_new_disk(self) -> bool:

@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -17,8 +18,14 @@ from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.disk.run_state import ClusterRun, DeferredAction, NodeRun, Registry
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes import strays
-from kvctl.cluster.processes.node_processes import ProcessState, start_time_s, state_of
+from kvctl.cluster.processes.node_processes import (
+    ProcessState,
+    find_deferred,
+    start_time_s,
+    state_of,
+)
 from kvctl.cluster.processes.other_versions import THIS
+from kvctl.cluster.processes.spawn import spawn_deferred
 from kvctl.cluster.processes.strays import clear_place
 from kvctl.cluster_directory import ClusterDirectory, cluster_directory
 from kvctl.errors import AlreadyRunningError, ClusterNotFoundError
@@ -195,6 +202,25 @@ def test_a_pause_that_nobody_lifted_is_lifted(
     )
     assert_mended(home, "overdue")
     assert state_of(run.identity) is ProcessState.RUNNING
+
+
+def test_a_cluster_that_was_to_stop_itself_is_stopped_with_all_beside_it(
+    home: Path, shop: ClusterDirectory, spawn: Spawn, tmp_path: Path
+) -> None:
+    """What runs beside it knows the home by another name."""
+    process = spawn(shop)
+    node = NodeRun(
+        wanted="running", pid=process.pid, started_s=start_time_s(process.pid), nonce="feed"
+    )
+    expiry = DeferredAction("x", "down", due_ms=1)
+    run = ClusterRun(cluster_id=CONFIG.cluster_id, nodes={"n1": node}, expiry=expiry)
+    Registry(home).update("shop", lambda _: run)
+    (tmp_path / "link").symlink_to(home)
+    linked = cluster_directory("shop", tmp_path / "link")
+    spawn_deferred(linked, "later", due_ms=int(time.time() + 60) * 1000)
+    assert find_deferred(shop.path)
+    assert_mended(home, "overdue")
+    assert not find_deferred(shop.path) and Registry(home).read("shop").expiry is None
 
 
 def test_a_node_that_died_in_its_pause_is_not_taken_for_paused(
