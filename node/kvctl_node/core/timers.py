@@ -13,7 +13,7 @@ record: what becomes of it has to be durable before anybody is answered.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from kvctl_node.core.wiring import NodeParts
@@ -51,7 +51,12 @@ class Timers:
         self._lose = lose
         self._agreement, self._membership = parts.agreement, parts.membership
         self._requests, self._screening = parts.requests.in_flight, parts.screening
-        self._of_a_trusted_disk = (parts.anti_entropy, parts.reaping, parts.strays, parts.handoff)
+        self._of_a_trusted_disk: Sequence[Timed] = (
+            parts.anti_entropy,
+            parts.reaping,
+            parts.strays,
+            parts.handoff,
+        )
         self._shared, self._doubted = parts.replica.shared, parts.replica.doubted
 
     def on_tick(self, now: Instant, *, woken: bool = False) -> None:
@@ -68,26 +73,25 @@ class Timers:
             part.on_tick(now)
         if now.monotonic_s >= self._agreement.next_s:
             self._agreement.on_tick(now, self._membership.liveness.reachable)
-        for part in self._of_data():
-            part.on_tick(now)
+        if self.knows_ring:
+            self._requests.on_tick(now)
+            if self._screening.active:
+                self._screening.on_tick(now)
+            if not self._screening.active:  # it may have ended just now
+                for part in self._of_a_trusted_disk:
+                    part.on_tick(now)
         if now.monotonic_s >= self._membership.next_s():
             for peer in self._membership.on_tick(now):
                 self._lose(peer, "silent", now)
             self._shared.nobody_keeps_hints = self._membership.nobody_keeps_hints
 
-    def _of_data(self) -> Iterator[Timed]:
-        """The parts that may work with the data now. A screening that ends lets the others in."""
-        if not self.knows_ring:
-            return
-        yield self._requests
-        if self._screening.active:
-            yield self._screening
-        if not self._screening.active:
-            yield from self._of_a_trusted_disk
-
     def next_s(self) -> float:
         """When there is something to do next, on the monotonic clock."""
-        due_s = [part.next_s() for part in (*self.of_process, *self._of_data())]
+        parts = list(self.of_process)
+        if self.knows_ring:
+            parts.append(self._requests)
+            parts += [self._screening] if self._screening.active else self._of_a_trusted_disk
+        due_s = [part.next_s() for part in parts]
         next_s = min(self._membership.next_s(), self._agreement.next_s, *due_s)
         self.look_s = min(self.look_s, next_s)
         return next_s
