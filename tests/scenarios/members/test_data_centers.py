@@ -127,6 +127,7 @@ def test_puts_of_one_frame_wait_for_their_own_center_only(
         assert values(cluster.get("n4", key, r=Level.LOCAL)) == [f"w of {key}"]
 
 
+@pytest.mark.slow
 def test_what_a_dark_center_misses_crosses_the_link_once() -> None:
     """Also if the node that receives it there owns none of it."""
     cluster = VirtualCluster(dc="aaabbbb", replicas={"a": 3, "b": 2})

@@ -20,6 +20,7 @@ def progress(cluster: VirtualCluster, name: str) -> ChangesAnswer:
     return cluster.command(name, CHANGES)
 
 
+@pytest.mark.slow
 def test_a_dead_server_that_was_removed_is_refused_for_good_when_it_returns() -> None:
     cluster = VirtualCluster(4, partitions=16, timing=TIMING)
     assert isinstance(cluster.put("n1", "k", "v", w=3), PutDone)
@@ -65,6 +66,7 @@ def test_a_cluster_of_one_grows_to_three_and_back_and_its_quorums_with_it() -> N
     assert isinstance(cluster.put("n1", "k", "alone"), PutDone)
 
 
+@pytest.mark.slow
 def test_no_put_fails_while_a_cluster_of_one_grows_to_three_at_once() -> None:
     """From one moment to the next it needs servers that it could not reach before."""
     cluster = VirtualCluster(1, r=1, w=1, partitions=8)
@@ -158,6 +160,7 @@ def test_those_who_are_left_go_on_without_a_majority_if_a_person_says_so() -> No
         assert values(cluster.get("n2", key, r=2)) == ["v"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("lost", "admitted"), [((), ("n1", "n2")), (("n1",), ("n2",))])
 def test_new_disks_that_nobody_can_vote_in_are_admitted_or_given_up_by_a_person(
     lost: tuple[str, ...], admitted: tuple[str, ...]

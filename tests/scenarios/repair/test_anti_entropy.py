@@ -246,6 +246,7 @@ def test_a_background_round_repairs_what_hints_missed():
     assert [fields["count"] for fields in events(cluster, "keys_repaired")] == [1]
 
 
+@pytest.mark.slow
 def test_a_background_round_ignores_keys_that_differ_only_because_writes_are_in_flight():
     cluster = VirtualCluster(3, repair=RepairConfig(compare_interval_ms=500))
     cluster.run_for(15)

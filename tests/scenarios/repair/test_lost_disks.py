@@ -41,6 +41,7 @@ def test_a_wiped_disk_is_rebuilt_from_its_co_owners(only_peers_remember):
     assert cluster.node("n2").parts.replica.unproven == set()
 
 
+@pytest.mark.slow
 def test_owners_that_answer_no_comparison_do_not_keep_a_node_from_the_others():
     cluster = VirtualCluster(5, n=5, r=2, w=4)
     silent = ("n1", "n2")

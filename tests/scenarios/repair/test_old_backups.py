@@ -257,6 +257,7 @@ def test_an_answer_that_is_lost_is_asked_for_again():
     assert not any(any(everywhere(cluster, key)) for key in keys)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("founders", [1, 2])
 def test_old_disks_of_all_voters_do_not_become_a_cluster_of_their_own(founders: int) -> None:
     """They would find no later map among themselves, and then speak with nobody else."""

@@ -64,6 +64,7 @@ def test_what_was_given_up_is_never_read_as_not_found_and_the_rest_goes_on(clust
     assert values(cluster.get("n2", keys[0], r=3)) == ["v"]
 
 
+@pytest.mark.slow
 def test_with_too_few_co_owners_the_quarantine_is_kept_says_so_and_hides_no_other_key(cluster):
     keys = written(cluster, 300)
     partition, _ = place_of(cluster, keys[0])

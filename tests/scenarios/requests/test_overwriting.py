@@ -174,6 +174,7 @@ def test_the_only_version_is_not_older_than_the_write_whatever_its_stamp():
     assert not still_alive(frozenset([Dot("n1#1", 1)]), only)
 
 
+@pytest.mark.slow
 def test_no_overwrite_of_a_busy_key_fails_in_a_sound_cluster():
     cluster, chance = VirtualCluster(3), random.Random(1)
     sent = []

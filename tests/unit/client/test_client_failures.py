@@ -92,6 +92,7 @@ def never_speaking(cluster: ScriptedCluster, *names: str) -> Iterator[None]:
         yield
 
 
+@pytest.mark.slow
 def test_nodes_that_accept_but_never_speak_are_passed_over(
     cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

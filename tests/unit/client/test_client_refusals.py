@@ -130,6 +130,7 @@ def test_via_a_node_that_did_not_answer_asks_the_same_node_again(
 # ---------------------------------------------------------------- long use
 
 
+@pytest.mark.slow
 def test_a_long_lived_client_goes_to_the_owner_and_back_to_it_after_a_restart(
     cluster: ScriptedCluster,
 ) -> None:
@@ -147,6 +148,7 @@ def test_a_long_lived_client_goes_to_the_owner_and_back_to_it_after_a_restart(
     wait_until(lambda: coordinator() == primary.name, "the client is back at the primary")
 
 
+@pytest.mark.slow
 def test_a_silent_node_is_avoided_until_it_answers_again(cluster: ScriptedCluster) -> None:
     client = cluster.client(timeout_s=0.6)
     primary = cluster.owners_of(b"k")[0]

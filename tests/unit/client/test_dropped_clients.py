@@ -49,6 +49,7 @@ def run(cluster: ScriptedCluster, program: str) -> str:
     return done.stdout
 
 
+@pytest.mark.slow
 def test_a_client_lives_as_long_as_its_batch_and_closes_its_sockets_when_it_is_collected(
     cluster: ScriptedCluster,
 ) -> None:
@@ -93,10 +94,12 @@ print("end")
     assert run(cluster, program) == "end\n"
 
 
+@pytest.mark.slow
 def test_a_client_that_is_open_at_exit_does_not_hold_it_up(cluster: ScriptedCluster) -> None:
     assert run(cluster, 'client = used_client()\nclient.itself = client\nprint("end")') == "end\n"
 
 
+@pytest.mark.slow
 def test_a_client_connects_again_in_a_forked_child(cluster: ScriptedCluster) -> None:
     program = """
 client = used_client()
@@ -118,6 +121,7 @@ print(status, *(client.get(f"child{child}").value.decode() for child in range(2)
     assert len(set(sequences)) < len(sequences)
 
 
+@pytest.mark.slow
 def test_a_forked_child_does_not_wait_for_the_answers_of_its_parent(
     cluster: ScriptedCluster,
 ) -> None:

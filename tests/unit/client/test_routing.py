@@ -116,6 +116,7 @@ def test_requests_wait_until_they_are_as_many_as_those_under_way_unless_these_ar
     assert connection.gathers == waits
 
 
+@pytest.mark.slow
 def test_requests_that_nobody_answers_are_not_waited_for(cluster: ScriptedCluster) -> None:
     client = cluster.parts(timeout_s=0.3)
     cluster.fall_silent()

@@ -78,6 +78,7 @@ def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> N
     run_dashboard(scenario, *busy_cluster(), story=story)
 
 
+@pytest.mark.slow
 def test_a_reader_who_leaves_interrupts_the_play_and_the_command_that_runs() -> None:
     story = Story()
     story.leave()

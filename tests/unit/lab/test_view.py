@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from kvctl.lab.screen.lab_lookups import LabLookups
 from kvctl.lab.screen.lab_view import view_of
 from kvctl.lab.steps.run import Run
@@ -21,6 +23,7 @@ def test_the_log_has_what_the_nodes_tell_and_goes_back_with_the_run() -> None:
     assert lookups.new_log_lines() == before
 
 
+@pytest.mark.slow
 def test_the_load_is_what_clients_asked_in_each_second_of_the_run() -> None:
     run = Run(None, ["time 2s", "bench --time 3s", "crash n3", "time 2s"])
     load = view_of(run).nodes["n1"].load

@@ -36,6 +36,7 @@ def test_each_table_from_the_code_stands_in_a_page() -> None:
     assert [name for name in SECTIONS if f"<!-- made from the code: {name} -->" not in whole] == []
 
 
+@pytest.mark.slow
 def test_a_topic_is_found_by_its_name_and_another_word_leads_to_one() -> None:
     assert all(
         topic_text(name).startswith(f"# {name}: {about}") for name, about in topics().items()

@@ -96,6 +96,7 @@ def test_whatever_json_writes_is_read_back(
     assert [one for _, one in found(written.encode(encoding), 1 << 20)] == objects
 
 
+@pytest.mark.slow
 @given(st.lists(st.dictionaries(st.text(), VALUES), min_size=2, max_size=4), st.data())
 def test_of_lines_of_which_one_is_cut_off_the_others_are_read(
     objects: list[dict[str, object]], data: st.DataObject

@@ -204,6 +204,7 @@ def test_a_pause_that_nobody_lifted_is_lifted(
     assert state_of(run.identity) is ProcessState.RUNNING
 
 
+@pytest.mark.slow
 def test_a_cluster_that_was_to_stop_itself_is_stopped_with_all_beside_it(
     home: Path, shop: ClusterDirectory, spawn: Spawn, tmp_path: Path
 ) -> None:

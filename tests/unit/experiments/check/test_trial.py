@@ -85,6 +85,7 @@ def test_a_run_in_which_no_client_got_its_turn_is_unknown() -> None:
     assert (verdict.result, verdict.why) == (Result.UNKNOWN, "The history has no operation.")
 
 
+@pytest.mark.slow
 def test_each_client_can_have_a_key_of_its_own() -> None:
     history, _ = tried(MemoryTarget(), "register", own_keys=True)
     users = [
@@ -120,6 +121,7 @@ def test_unknown_writes_end_their_process_and_count_as_both() -> None:
     assert [fault.hits for fault in history.faults] == [1]
 
 
+@pytest.mark.slow
 def test_the_watch_counts_violations_while_the_run_goes_on() -> None:
     target = MemoryTarget(loses_every=5)
     recorder = Recorder()
@@ -138,6 +140,7 @@ def test_the_watch_counts_violations_while_the_run_goes_on() -> None:
     assert seen[-1] > 0
 
 
+@pytest.mark.slow
 def test_a_load_that_ends_early_is_followed_by_the_last_reads_and_a_missing_fault_is_told() -> None:
     recorder = Recorder()
     load(MemoryTarget(), recorder, faults=(FaultKind.KILL,))
@@ -147,6 +150,7 @@ def test_a_load_that_ends_early_is_followed_by_the_last_reads_and_a_missing_faul
     assert (verdict.result, verdict.why) == (Result.UNKNOWN, why)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("failure", "result", "why"),
     [
@@ -168,6 +172,7 @@ def test_a_store_that_somebody_else_ended_proves_nothing_about_its_replicas(
     assert verdict.why.endswith(why)
 
 
+@pytest.mark.slow
 def test_a_full_disk_ends_the_file_and_not_the_run() -> None:
     recorder = Recorder(Path("/dev/full"))
     load(MemoryTarget(), recorder)
@@ -240,6 +245,7 @@ def test_faults_do_not_pile_up_when_mending_takes_long() -> None:
     assert 1 < nemesis.hits < len(planned)
 
 
+@pytest.mark.slow
 def test_the_load_goes_on_until_every_kind_of_fault_had_its_turn() -> None:
     faults = (FaultKind.KILL, FaultKind.PARTITION, FaultKind.CLOCK)
     history, verdict = tried(SlowToMend(), "register", seconds=0.01, faults=faults)

@@ -132,6 +132,7 @@ def test_the_bytes_of_a_frame_stay_what_they_were() -> None:
     assert len(set(tags)) == len(tags), "each message has a tag of its own"
 
 
+@pytest.mark.slow
 @given(lists_of(REPLIES))
 def test_each_request_finds_its_own_reply_among_all(replies: list) -> None:
     expected = []

@@ -18,6 +18,7 @@ DOCUMENT = first_ring(equal_servers(5), partitions=64, n=3).to_document()
 SMALL = PartitionMap(1, NO_PREVIOUS, ("n1", "n2", "n3"), (("n1", "n2"), ("n2", "n3")))
 
 
+@pytest.mark.slow
 @LAWS
 @given(clusters(), partition_counts)
 def test_a_document_round_trips(cluster: tuple[list[Server], int], partitions: int) -> None:

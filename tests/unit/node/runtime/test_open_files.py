@@ -83,6 +83,7 @@ def test_a_low_hard_limit_is_refused_with_the_number_that_is_needed(
     check_hard_limit(1_000_000, "n1")
 
 
+@pytest.mark.slow
 def test_a_node_that_may_open_too_few_files_says_so_before_it_opens_any(tmp_path: Path) -> None:
     home = Home(tmp_path)
     done = limited(FEW, FEW, "-m", "kvctl_node", *home.arguments())

@@ -28,6 +28,7 @@ class FailingDisk:
             raise OSError(errno.ENOSPC, "No space left on device")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("point", [CrashPoint.FLUSH_BATCH_WRITTEN, CrashPoint.FLUSH_RENAMED])
 def test_a_failing_flush_refuses_writes_and_recovers(tmp_path: Path, point: CrashPoint) -> None:
     disk = FailingDisk(point)

@@ -161,6 +161,7 @@ def test_a_flipped_bit_anywhere_is_harmless_or_said(store: Path) -> None:
 # ------------------------------------------------------------ the log
 
 
+@pytest.mark.slow
 def test_segments_recovered_from_the_log_are_released_one_by_one(tmp_path: Path) -> None:
     """A crash between the flushes of two recovered segments must not lose the second's start."""
     config = StorageConfig(memtable_bytes=4096, compaction_fanout=100)
@@ -190,6 +191,7 @@ def test_segments_recovered_from_the_log_are_released_one_by_one(tmp_path: Path)
         engine.close()
 
 
+@pytest.mark.slow
 def test_the_log_is_emptied_by_flushes_also_if_one_key_is_overwritten_for_ever(
     tmp_path: Path,
 ) -> None:

@@ -33,6 +33,7 @@ LAWS = settings(
 )
 
 
+@pytest.mark.slow
 @LAWS
 @given(chains())
 def test_every_step_is_legal_and_its_map_has_one_document_only(maps: list[ClusterMap]) -> None:
@@ -53,6 +54,7 @@ def test_a_step_from_another_map_is_illegal(maps: list[ClusterMap], data: st.Dat
     assert (why_illegal(maps[other], after) == "") == (at == other)
 
 
+@pytest.mark.slow
 @LAWS
 @given(chains(), st.data())
 def test_whoever_tampers_with_a_step_makes_it_illegal(

@@ -95,6 +95,7 @@ def test_the_largest_frame_allowed_is_served(small_cluster: Cluster) -> None:
 # ------------------------------------------------------------------ links
 
 
+@pytest.mark.slow
 def test_links_come_up_and_go_down_with_the_peers_process(cluster: Cluster) -> None:
     n1, n2 = linked(cluster)
     assert n1.node.links == [("n2", True)]
@@ -120,6 +121,7 @@ def test_a_peer_that_refuses_our_key_is_not_a_link(cluster: Cluster, tmp_path: P
     assert n1.node.links == []
 
 
+@pytest.mark.slow
 def test_a_link_recovers_from_another_program_on_the_peers_port(cluster: Cluster) -> None:
     n1 = cluster.serve("n1")
     with socket.create_server(("127.0.0.1", cluster.config.node("n2").peer_port)) as other:
@@ -132,6 +134,7 @@ def test_a_link_recovers_from_another_program_on_the_peers_port(cluster: Cluster
     wait_until(lambda: n1.node.links == [("n2", True)], n1.turn, n2.turn)
 
 
+@pytest.mark.slow
 def test_a_handshake_that_is_cut_short_is_left_to_the_reconnection(cluster: Cluster) -> None:
     n1 = cluster.serve("n1")
     with socket.create_server(("127.0.0.1", cluster.config.node("n2").peer_port)) as starting:

@@ -251,6 +251,7 @@ def test_room_for_the_damaged_table_is_enough_to_give_it_up(tmp_path: Path) -> N
     engine.close()
 
 
+@pytest.mark.slow
 def test_sound_tables_are_merged_while_there_is_no_room_for_a_damaged_one(tmp_path: Path) -> None:
     path = spread_tables(tmp_path)
     destroy(path, 1201)
