@@ -25,7 +25,7 @@ them have to store a put, and R to answer a get.
       15 replication/replica/service                 `on_replica_put` merges, and acknowledges
     the acknowledgements come in
       16 requests/in_flight                          finds the request of each of them
-      17 requests/quorum                             counts slots, up to W
+      17 requests/quorum                             counts them, up to W
       18 requests/puts/put_answers                   the answer, in words if it is a failure
 
 **An owner that is away**: in sloppy mode, the default, the next node clockwise that is no owner
