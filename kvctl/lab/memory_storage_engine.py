@@ -143,9 +143,9 @@ class MemoryStorageEngine:
         return self._committed.get(place)
 
     def may_hold(self, placed: PlacedKeys) -> Collection[int]:
-        known = self._committed.keys() | self._damaged | self._pending.keys()
         places = enumerate(zip(placed.partitions, placed.keys, strict=True))
-        return [at for at, place in places if place in known]
+        known = (self._committed, self._damaged, self._pending)
+        return [at for at, place in places if any(place in some for some in known)]
 
     def put(self, partition: int, key: bytes, record: Record) -> None:
         place = Position(partition, key)
@@ -153,8 +153,8 @@ class MemoryStorageEngine:
         self._pending[place] = record
         self._index(place)
 
-    def put_all(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
-        assert len(set(placed.keys)) == len(placed.keys)
+    def put_new(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
+        assert len(set(placed.keys)) == len(placed.keys) and not self.may_hold(placed)
         for entry in zip(placed.partitions, placed.keys, records, strict=True):
             self.put(*entry)
 

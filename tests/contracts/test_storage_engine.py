@@ -169,10 +169,11 @@ class StorageMachine(RuleBasedStateMachine):
     def put_together(self, places: list[tuple[int, bytes]]) -> None:
         held = self.disk.engine.may_hold(placed(places))
         assert {at for at, place in enumerate(places) if place in self.visible} <= set(held)
+        places = [place for at, place in enumerate(places) if at not in held]
         records = [record(self.written + at) for at in range(len(places))]
         self.written += len(places)
         self.visible.update(zip(places, records, strict=True))
-        self.disk.engine.put_all(placed(places), records)
+        self.disk.engine.put_new(placed(places), records)
 
     @rule(place=PLACES)
     def drop(self, place: tuple[int, bytes]) -> None:

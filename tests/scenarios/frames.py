@@ -57,15 +57,9 @@ def ask(
 def write_behind_back(cluster: VirtualCluster, name: str, key: str, value: bytes) -> None:
     """A version that only one replica holds."""
     parts = cluster.node(name).parts
-    encoded = key.encode()
-    parts.replica.mint(
-        parts.ring.map.partition_of(encoded),
-        encoded,
-        value,
-        seen=EMPTY_CONTEXT,
-        request=(77, 1),
-        stamp_ms=cluster.now.wall_ms,
-    )
+    now_ms = cluster.now.wall_ms
+    put = ClientPut(1, key.encode(), value, PutKind.BLIND, now_ms, 77, 1, now_ms)
+    parts.replica.mint(parts.ring.map.partition_of(put.key), put, EMPTY_CONTEXT, now_ms)
     cluster.hosts[name].storage.commit()
 
 

@@ -98,7 +98,7 @@ def context_widened_around_an_existing_dot(patch: pytest.MonkeyPatch) -> None:
 
 def delete_drops_the_row(patch: pytest.MonkeyPatch) -> None:
     """A tombstone is not stored; the key is removed instead."""
-    apply, mint = Replica.apply, Replica.mint
+    apply, mint = Replica.apply, Replica.store_minted
 
     def drop_if_deleted(self: Replica, partition: int, key: bytes, record: Record) -> None:
         if decode_object(record.content).deleted:
@@ -110,15 +110,13 @@ def delete_drops_the_row(patch: pytest.MonkeyPatch) -> None:
         drop_if_deleted(self, partition, key, record)
         return record
 
-    def mint_and_drop(
-        self: Replica, partition: int, key: bytes, value: bytes | None, **options: Any
-    ) -> Minted:
-        minted = mint(self, partition, key, value, **options)
+    def mint_and_drop(self: Replica, partition: int, key: bytes, *rest: Any) -> Minted:
+        minted = mint(self, partition, key, *rest)
         drop_if_deleted(self, partition, key, minted.record)
         return minted
 
     patch.setattr(Replica, "apply", apply_and_drop)
-    patch.setattr(Replica, "mint", mint_and_drop)
+    patch.setattr(Replica, "store_minted", mint_and_drop)
 
 
 def write_quorum_counts_a_node_twice(patch: pytest.MonkeyPatch) -> None:

@@ -209,7 +209,8 @@ def decode_context(data: bytes) -> CausalContext:
         raise ProtocolError(f"not an encoded causal context: {error}.") from error
 
 
-_ENCODED_TOMBSTONE: Final = msgspec.msgpack.encode(TOMBSTONE)
+_TOMBSTONE_BYTE: Final = msgspec.msgpack.encode(TOMBSTONE)[0]
+"""A number: `in` takes eight times as long to look for `bytes`."""
 
 
 def is_deleted(content: bytes) -> bool:
@@ -217,7 +218,7 @@ def is_deleted(content: bytes) -> bool:
 
     Nearly always the byte of a tombstone is not in it, and nothing is decoded.
     """
-    return _ENCODED_TOMBSTONE in content and decode_object(content).deleted
+    return _TOMBSTONE_BYTE in content and decode_object(content).deleted
 
 
 digest_of: Callable[[bytes], bytes] = mmh3.mmh3_x64_128_digest

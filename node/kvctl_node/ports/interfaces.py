@@ -176,8 +176,8 @@ class StorageEngine(Protocol):
     def put(self, partition: int, key: bytes, record: Record) -> None:
         """Replace the record of a key."""
 
-    def put_all(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
-        """Set the records of different keys, new or not."""
+    def put_new(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
+        """Set the records of different keys, which `may_hold` has left out."""
 
     def drop(self, partition: int, key: bytes) -> None:
         """Forget this copy (reaped or moved away). The caller raised the actor epoch before."""
@@ -222,7 +222,8 @@ class StorageEngine(Protocol):
     def accepts_writes(self) -> bool:
         """False while the disk is full or flushing lags so far behind that memory is at its limit.
 
-        The coordinator and the replica then refuse new writes (`overloaded`); reads go on.
+        The coordinator and the replica then refuse new writes (`overloaded`); reads go on. The
+        answer stays the same within a turn.
         """
 
     def commit(self) -> None:

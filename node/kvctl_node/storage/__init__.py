@@ -20,8 +20,8 @@
 which of them need not be opened; else not found. `scan` merges all of them. For a prefix, the
 `key_index` of each table says in which partitions to look.
 
-Many keys go in together (`put_all`), and `may_hold` tells which of them are certainly new, without
-opening a table.
+`may_hold` tells which of many keys are certainly new, without opening a table. Those go in together
+(`put_new`).
 
 **A hint** is a note in the record of its key; `hint_queues` have the keys of each target in order.
 

@@ -228,8 +228,8 @@ class SqliteStorageEngine:
         self._active.put(partition, key, record)
         self._pending.append((partition, key, record))
 
-    def put_all(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
-        self._active.put_all(placed, records)
+    def put_new(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
+        self._active.put_new(placed, records)
         self._pending.extend(zip(placed.partitions, placed.keys, records, strict=True))
 
     def drop(self, partition: int, key: bytes) -> None:

@@ -1,4 +1,4 @@
-"""New keys and overwritten ones are stored together, as they would be one by one."""
+"""New keys are stored together, as they would be one by one."""
 
 from __future__ import annotations
 
@@ -13,13 +13,12 @@ from kvctl.lab import virtual_hosts
 from kvctl.lab.memory_storage_engine import MemoryStorageEngine
 from kvctl.lab.virtual_cluster import VirtualCluster
 from kvctl_node.causality.causal_context import CausalContext
-from kvctl_node.causality.siblings import Sibling, StoredObject, decode_object, encode_object
+from kvctl_node.causality.siblings import Sibling, StoredObject, encode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.ownership.ring.key_hash import PlacedKeys
 from kvctl_node.ports import Record
 from kvctl_node.protocol.client_messages import (
-    ClientPut,
     ClientReply,
     Failed,
     PutDone,
@@ -28,12 +27,12 @@ from kvctl_node.protocol.client_messages import (
     ReplyMessage,
 )
 from kvctl_node.protocol.codec import decode_each_reply, decode_replies
-from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPut, ReplicaPuts
-from kvctl_node.replication.replica import new_copies, renewed_copies
+from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaGet, ReplicaPut, ReplicaPuts
+from kvctl_node.replication.replica import new_copies
 from kvctl_node.replication.replica import service as replica_service
 from kvctl_node.replication.replica.forgotten import shortened_through_ms
 from kvctl_node.requests import request_batch
-from kvctl_node.requests.puts import put_storing
+from kvctl_node.requests.puts import put_batch
 from tests.scenarios.answers import token_of, values
 from tests.scenarios.frames import KEYS, Tap, ask, puts, write_behind_back
 from tests.scenarios.repair.repairing import agree_on, place_of, restart, version
@@ -43,15 +42,15 @@ NAMES = ["n1", "n2", "n3"]
 
 @pytest.fixture
 def stored_together(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """How many keys each call of `put_all` got."""
+    """How many keys each call of `put_new` got."""
     counts: list[int] = []
-    put_all = MemoryStorageEngine.put_all
+    put_new = MemoryStorageEngine.put_new
 
     def counted(self: MemoryStorageEngine, placed: PlacedKeys, records: Sequence[Record]) -> None:
         counts.append(len(placed.keys))
-        put_all(self, placed, records)
+        put_new(self, placed, records)
 
-    monkeypatch.setattr(MemoryStorageEngine, "put_all", counted)
+    monkeypatch.setattr(MemoryStorageEngine, "put_new", counted)
     return counts
 
 
@@ -87,21 +86,15 @@ def remember_what_n1_does(cluster: VirtualCluster, name: str, key: str) -> None:
     storage.commit()
 
 
-def test_overwritten_keys_are_replaced_together(
-    cluster: VirtualCluster, stored_together: list[int], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Except where a replica held something else, which it reports."""
-    monkeypatch.setattr(renewed_copies, "TOGETHER_MIN", 1)
+def test_overwrites_of_a_frame_supersede_what_single_replicas_held(cluster: VirtualCluster) -> None:
     ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
     cluster.run_for(0.1)
     write_behind_back(cluster, "n2", KEYS[0], b"another")
     write_behind_back(cluster, "n3", KEYS[1], b"another")
     remember_what_n1_does(cluster, "n3", KEYS[1])
-    stored_together.clear()
     done = ask(cluster, *puts(cluster, *KEYS, value="w"))
     assert all(isinstance(one, PutDone) and one.siblings == 1 for one in done)
     cluster.run_for(0.1)
-    assert sorted(stored_together) == [len(KEYS) - 1, len(KEYS) - 1, len(KEYS)]
     assert cluster.run_until(lambda: agree_on(cluster, *KEYS))
 
 
@@ -130,7 +123,7 @@ def test_what_has_the_same_answer_shares_a_reply(
     old = puts(cluster, *KEYS[:3], value="w", kind=PutKind.BLIND)
     sent.clear()
     done = ask(cluster, *old, *new)
-    assert [type(message) for message in sent] == [PutsDone] + [PutDone] * 3
+    assert [type(message) for message in sent] == [PutDone] * 3 + [PutsDone]
     assert [one.ids for one in sent if isinstance(one, PutsDone)] == [[one.id for one in new]]
     # Each answer is as good as one of its own: its context covers its put, and no other.
     for request, one in zip([*old, *new], done, strict=True):
@@ -192,18 +185,11 @@ def test_a_key_in_conflict_whose_copy_is_gone_begins_anew(cluster: VirtualCluste
     assert not parts.replica.conflicted
 
 
-@pytest.mark.parametrize("kind", [PutKind.BLIND, PutKind.OVERWRITE])
-def test_nothing_is_overwritten_on_the_word_of_a_node_in_doubt(
-    cluster: VirtualCluster, kind: PutKind
-) -> None:
-    """Which it may come to be in the middle of a frame."""
-    node = cluster.node("n1")
-    node.parts.replica.doubted.add(b"another")
-    requests = puts(cluster, *KEYS, kind=kind)
-    batching = node.parts.requests.routing.batching[ClientPut]
-    batches, alone = batching.batches_of(b"client", requests, cluster.now)
-    in_batches = sum(batch.size for batch in batches)
-    assert (in_batches, len(alone)) == ((0, 8) if kind == PutKind.OVERWRITE else (8, 0))
+def test_a_node_in_doubt_asks_before_it_overwrites_what_seems_new(cluster: VirtualCluster) -> None:
+    cluster.node("n1").parts.replica.unproven.update(range(cluster.config.partitions))
+    tap = Tap(cluster)
+    ask(cluster, *puts(cluster, *KEYS))
+    assert (tap.kinds[ReplicaGet], tap.kinds[ReplicaPuts]) == (2 * len(KEYS), 0)
 
 
 def test_siblings_that_come_to_a_replica_with_a_new_key_are_noticed(
@@ -266,28 +252,6 @@ def test_a_clock_that_may_have_been_shortened_is_noted_of_new_keys_too() -> None
     assert shortened_through_ms(replica.storage) == 7
 
 
-@pytest.mark.parametrize("before", [0, 8])
-def test_a_disk_that_fills_up_within_a_frame_takes_only_the_first(
-    cluster: VirtualCluster, monkeypatch: pytest.MonkeyPatch, before: int
-) -> None:
-    """`before`: how many of the keys are there already."""
-    ask(cluster, *puts(cluster, *KEYS[:before], value="w", kind=PutKind.BLIND))
-    cluster.run_for(0.1)
-    monkeypatch.setattr(put_storing, "SLICE_BYTES", 10)
-    storage = cluster.hosts["n1"].storage
-    answers = iter([True, True, True])
-    monkeypatch.setattr(storage, "accepts_writes", lambda: next(answers, False))
-    done = ask(cluster, *puts(cluster, *KEYS, value="value", kind=PutKind.BLIND))
-    # Both kinds of key are asked for once each; what is refused was not stored anywhere.
-    assert [type(one) for one in done] == [PutDone] * 3 + [Failed] * 5
-    cluster.run_for(0.1)
-    expected = [2 if before else 1] * 3 + [1 if before else 0] * 5
-    for name in NAMES:
-        found = [cluster.copies(key)[name] for key in KEYS]
-        siblings = [0 if one is None else len(decode_object(one).siblings) for one in found]
-        assert siblings == expected
-
-
 PUTS = st.lists(
     st.tuples(
         st.sampled_from(KEYS),
@@ -314,16 +278,10 @@ def test_they_are_what_they_would_be_one_by_one(
         cluster.run_for(0.5)
         return answers, everything(cluster)
 
+    together = run()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(renewed_copies, "TOGETHER_MIN", 1)
-        together = run()
-    with pytest.MonkeyPatch.context() as patch:
-        for module in (put_storing, replica_service):
+        for module in (put_batch, replica_service):
             assert module.may_be_held is new_copies.may_be_held  # type: ignore[attr-defined]
             patch.setattr(module, "may_be_held", lambda replica, placed: range(len(placed.keys)))
-        patch.setattr(put_storing, "mint_renewed", lambda *_: ([], [], []))
-        patch.setattr(
-            replica_service, "apply_renewed", lambda _, placed, __: range(len(placed.keys))
-        )
         one_by_one = run()
     assert together == one_by_one

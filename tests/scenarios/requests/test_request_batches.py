@@ -19,7 +19,6 @@ from kvctl_node.protocol.client_messages import (
     RepairMode,
 )
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaGets, ReplicaPut, ReplicaPuts
-from kvctl_node.replication.replica.renewed_copies import TOGETHER_MIN
 from kvctl_node.requests import request_batch
 from tests.scenarios.answers import failure_of, values
 from tests.scenarios.frames import KEYS, Tap, ask, gets, in_flight, puts, write_behind_back
@@ -104,7 +103,7 @@ def test_a_damaged_copy_is_no_evidence_for_a_get_of_a_frame(cluster: VirtualClus
 
 
 def test_a_frame_of_overwrites_that_comes_twice_is_applied_once(cluster: VirtualCluster) -> None:
-    keys = [f"k{number}" for number in range(TOGETHER_MIN)]
+    keys = [f"k{number}" for number in range(4)]
     frame = puts(cluster, *keys, value="old")
     for requests in (frame, puts(cluster, *keys, value="new"), frame):
         ask(cluster, *requests)

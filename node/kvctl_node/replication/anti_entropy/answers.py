@@ -28,8 +28,8 @@ from kvctl_node.protocol.repair_messages import (
 )
 from kvctl_node.replication.anti_entropy.key_listing import list_keys
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel, PairTree
-from kvctl_node.replication.anti_entropy.parcel import NOTHING, Parcel
-from kvctl_node.replication.replica.copies import Replica
+from kvctl_node.replication.anti_entropy.parcel import Parcel
+from kvctl_node.replication.replica.copies import NO_COPY, Replica
 from kvctl_node.replication.replica.forgotten import reaped_through_ms
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES
 from kvctl_node.replication.replica.new_copies import merge_copies
@@ -103,7 +103,7 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
         differing: list[tuple[bytes, bytes]] = []
         copies: list[SentCopy] = []
         for key in {**theirs, **ours}:
-            record = ours.get(key, NOTHING)
+            record = ours.get(key, NO_COPY)
             if record.digest == theirs.get(key, b"") or (end is not None and key >= end):
                 continue
             differing.append((key, record.digest))

@@ -47,8 +47,9 @@ from kvctl_node.replication.anti_entropy.comparison_plan import (
 )
 from kvctl_node.replication.anti_entropy.key_listing import KEYS_EXAMINED_MAX, list_keys
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel, PairTree
-from kvctl_node.replication.anti_entropy.parcel import NOTHING, Parcel
+from kvctl_node.replication.anti_entropy.parcel import Parcel
 from kvctl_node.replication.conversation import A, Awaited, Conversation, Story
+from kvctl_node.replication.replica.copies import NO_COPY
 from kvctl_node.replication.replica.forgotten import note_reaped
 from kvctl_node.replication.replica.new_copies import merge_copies
 
@@ -281,7 +282,7 @@ class Comparison:
             parcel = Parcel()
             for key in islice(waiting, KEYS_PER_EXCHANGE):
                 record = None if key in sent else self._readable(key)
-                if not parcel.takes(key, record or NOTHING):
+                if not parcel.takes(key, record or NO_COPY):
                     break
             message = RepairKeys(self._here.outbox.next_id(), tuple(parcel.copies), 0)
             [reply] = yield from self._ask([message], RepairKeysReply)

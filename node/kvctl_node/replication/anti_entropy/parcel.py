@@ -8,9 +8,6 @@ from kvctl_node.protocol.repair_messages import SentCopy
 REPAIR_BYTES_MAX = 1024 * 1024
 """Content in one repair message, at most, after its first copy."""
 
-NOTHING = Record(b"", b"")
-"""Stands for a copy that is not there."""
-
 
 class Parcel:
     """Copies that go in one message."""

@@ -6,7 +6,6 @@
 * `pages`: the way through everything that is here, past what is damaged.
 * `key_range`: one page of what is here, for a scan.
 * `new_copies`: many keys at once of which nothing is here yet.
-* `renewed_copies`: many keys at once whose copies are replaced by what was built on them.
 * `conflicts`: which keys have siblings here, and how many each group of owners has.
 * `shared_copies`: which copies all N primaries hold, so that their history can be shortened.
 * `merkle_tree`: the hashes of all that is here, changed with every copy.

@@ -14,10 +14,10 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from kvctl_node.causality.siblings import decode_object
+from kvctl_node.causality.siblings import StoredObject, decode_object
 from kvctl_node.ownership.ring.key_hash import partition_of
 from kvctl_node.ownership.ring.partition_map import PartitionMap
-from kvctl_node.ports import Record, StorageEngine, StoredEntry
+from kvctl_node.ports import StorageEngine, StoredEntry
 from kvctl_node.ports.outbox import Outbox
 
 COUNTED: Final = "conflicts_counted"
@@ -34,13 +34,12 @@ class Conflicts:
         self._counts = Counter(partition_of(key, partitions) for key in self.keys)
         self._is_complete = storage.metadata(COUNTED) is not None
 
-    def note(self, key: bytes, siblings: int, record: Record | None) -> None:
-        """The copy of a key has so many siblings now.
+    def note(self, key: bytes, stored: StoredObject) -> None:
+        """This is the copy of a key now.
 
         Two tombstones are no conflict, nor is a write that was minted twice.
         """
-        if siblings > 1 and record is not None:
-            siblings = len(decode_object(record.content).versions)
+        siblings = len(stored.versions)
         if (siblings > 1) == (key in self.keys):
             return
         self._count(key, conflicted=siblings > 1)

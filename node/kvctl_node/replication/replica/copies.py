@@ -6,20 +6,21 @@ before any message that speaks of it leaves the node.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
+from typing import Final
 
 import msgspec
 
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.recent_requests import (
     HARD_CAP_FACTOR,
-    NO_REQUESTS,
     PER_CLIENT,
     Applied,
     RecentRequests,
     decode_recent,
     encode_recent,
     fingerprint_of,
+    mentions,
 )
 from kvctl_node.causality.siblings import (
     EMPTY_OBJECT,
@@ -40,11 +41,15 @@ from kvctl_node.ownership.ring.key_hash import PlacedKeys
 from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.ports import Record, StorageEngine
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.client_messages import ClientPut
 from kvctl_node.replication.replica.conflicts import Conflicts
 from kvctl_node.replication.replica.doubted_copies import DoubtedCopies
 from kvctl_node.replication.replica.forgotten import note_full_clock
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.shared_copies import SharedCopies
+
+NO_COPY: Final = Record(b"", b"")
+"""Stands for a copy that is not there."""
 
 
 class Minted(msgspec.Struct, frozen=True, gc=False):
@@ -52,23 +57,14 @@ class Minted(msgspec.Struct, frozen=True, gc=False):
 
     record: Record
     dot: Dot
-    base: bytes
-    """Digest of the copy it was built on, b"" if there was none."""
-    base_recent: int
-    """Fingerprint of the requests which that copy remembered, 0 for none."""
     versions: int
     """`StoredObject.versions_left` of the record."""
     answer: CausalContext
     """What the client may be told it has seen: what its put superseded, and the new dot."""
+    base: Record = NO_COPY
+    """The copy it was built on. A replica that holds the same has nothing to merge."""
     may_shrink: bool = False
     """Whether something of the record may be forgotten once all primaries hold it."""
-
-
-class Copy(msgspec.Struct, frozen=True, gc=False):
-    """The copy of a key, as read and decoded in this very turn."""
-
-    record: Record | None
-    stored: StoredObject
 
 
 class Replica:
@@ -105,8 +101,7 @@ class Replica:
         self.conflicts = Conflicts(storage, merkle.partitions, outbox)
         self.conflicted = self.conflicts.keys
         self._first_stamp_ms = 0
-        """When `follow_on` was first called. What this node minted before may be of an earlier
-        life."""
+        """When this process first minted a version. Older ones may be of an earlier life."""
 
     def witness(self, partition: int, key: bytes) -> tuple[Record | None, bool]:
         """The copy, and whether it, or its absence, counts toward R. HOT PATH.
@@ -173,98 +168,77 @@ class Replica:
         base_recent: int,
     ) -> Record:
         """`apply`, for a caller that has just read the copy: `local`."""
-        if local is not None and local.content == content:
-            merged, merged_content, digest = None, content, local.digest
-        elif local is None or local.digest == base:
-            merged, merged_content, digest = decode_object(content), content, digest_of(content)
-        else:
-            requests = self._union_of(local.recent, recent)
-            merged = merge_objects(
-                decode_object(local.content), decode_object(content), requests.applied
-            )
-            merged_content = encode_object(merged)
-            digest = digest_of(merged_content)
         if local is None:
             decode_recent(recent)
-            record = Record(merged_content, digest, recent)
+            merged, record = decode_object(content), Record(content, digest_of(content), recent)
         else:
+            merged = decode_object(content)
+            if local.digest != base and local.content != content:
+                requests = self._union_of(local.recent, recent)
+                merged = merge_objects(decode_object(local.content), merged, requests.applied)
+                content = encode_object(merged)
             if base_recent and fingerprint_of(local.recent) == base_recent:
                 decode_recent(recent)
-                merged_recent = recent
             else:
-                merged_recent = self._merge_recent(local.recent, recent)
-            if digest == local.digest and merged_recent == local.recent:
+                recent = self._merge_recent(local.recent, recent)
+            if content == local.content and recent == local.recent:
                 return local
-            record = Record(merged_content, digest, merged_recent, local.my_actor, local.hints)
-        if merged is not None:
-            self.note_full_clocks([merged])
-            self.store(partition, key, local, record, len(merged.siblings))
-        else:
-            self.storage.put(partition, key, record)  # other requests, of the same versions
+            record = Record(content, digest_of(content), recent, local.my_actor, local.hints)
+        self.store(partition, key, local, record, merged)
         return record
 
-    def note_full_clocks(self, objects: Iterable[StoredObject]) -> None:
-        """Note which clocks of others may have been shortened (`forgotten`). HOT PATH."""
-        entries_max = self.limits.clock_entries
-        for stored in objects:
-            if len(stored.context.vector) >= entries_max:
-                note_full_clock(self.storage, stored.context)
+    def overwrite(self, partition: int, put: ClientPut, stamp_ms: int) -> Minted | None:
+        """`mint` a version that supersedes all that the copy has seen.
+
+        None if the other replicas have to be asked first: the copy proves nothing, or the request
+        may have been applied to it already.
+        """
+        local, counts = self.witness(partition, put.key)
+        if not counts or (local is not None and mentions(local.recent, put.client, put.sequence)):
+            return None
+        return self._mint_on(local, partition, put, None, stamp_ms)
 
     def mint(
-        self,
-        partition: int,
-        key: bytes,
-        value: bytes | None,
-        *,
-        seen: CausalContext | None,
-        request: tuple[int, int],
-        stamp_ms: int,
-        copy: Copy | None = None,
-        attempt: int = 0,
-        store: bool = True,
+        self, partition: int, put: ClientPut, seen: CausalContext | None, stamp_ms: int
     ) -> Minted:
-        """Coordinate a put on the local copy. `seen` None: everything the copy has seen.
+        """Store a put as a new version of the copy, which supersedes what `seen` covers.
 
-        `copy`: the local copy, from a caller that has read it just now. `store` False: the caller
-        stores the record, together with others.
-
-        Raises `OverloadedError` (nothing stored) if it would have too many siblings, or too large.
+        `seen` None: everything the copy has seen. Raises `OverloadedError` (nothing stored) if the
+        key would have too many siblings, or too large ones.
         """
-        if copy is None:
-            local = self.read_or_lose(partition, key)
-            stored = EMPTY_OBJECT if local is None else decode_object(local.content)
-        else:
-            local, stored = copy.record, copy.stored
-        if local is None:
-            actor, base = self.identity.actor, b""
-        else:
-            actor, base = self.identity.actor_of(local.my_actor), local.digest
-        superseded = stored.context if seen is None else seen
+        return self._mint_on(self.read_or_lose(partition, put.key), partition, put, seen, stamp_ms)
+
+    def _mint_on(
+        self,
+        local: Record | None,
+        partition: int,
+        put: ClientPut,
+        seen: CausalContext | None,
+        stamp_ms: int,
+    ) -> Minted:
+        key, base = put.key, local or NO_COPY
+        stored = EMPTY_OBJECT if local is None else decode_object(local.content)
+        actor = self.identity.actor_of(base.my_actor)
         minted, write = put_version(
             stored,
-            value,
+            put.value,
             actor=actor,
-            seen=superseded,
+            seen=stored.context if seen is None else seen,
             stamp_ms=stamp_ms,
-            request=request,
-            attempt=attempt,
+            request=(put.client, put.sequence),
+            attempt=put.attempt,
         )
-        if local is not None and len(minted.siblings) > 1:
-            minted = end_with_their_requests(minted, decode_recent(local.recent).applied)
-        content = encode_object(minted)
         if len(minted.siblings) > 1:
-            self._check_limits(len(minted.siblings), len(content))
+            minted = end_with_their_requests(minted, decode_recent(base.recent).applied)
+        if len(minted.siblings) > 1:
+            self._check_limits(len(minted.siblings), len(encode_object(minted)))
         if len(minted.context.vector) > self.limits.clock_entries:
-            minted = self._truncate(key, minted, actor, base)
-            content = encode_object(minted)
-        if superseded is stored.context:
+            minted = self._truncate(key, minted, actor, base.digest)
+        if seen is None or seen is stored.context:
             answer = minted.context
         else:
-            answer = superseded.with_dot(write.actor, write.counter, stamp_ms)
-        kept = self.follow_on(key, local, minted, content, write, stamp_ms, answer)
-        if store:
-            self.store(partition, key, local, kept.record, kept.versions)
-        return kept
+            answer = seen.with_dot(write.actor, write.counter, stamp_ms)
+        return self.store_minted(partition, key, local, minted, write, stamp_ms, answer)
 
     def _check_limits(self, siblings: int, size_bytes: int) -> None:
         """Raises `OverloadedError` for a record of too many siblings, or of too large ones."""
@@ -280,27 +254,37 @@ class Replica:
             hint=hint,
         )
 
-    def follow_on(
+    def store_minted(
         self,
+        partition: int,
         key: bytes,
         local: Record | None,
         minted: StoredObject,
-        content: bytes,
         write: Sibling,
         stamp_ms: int,
         answer: CausalContext,
     ) -> Minted:
-        """What takes the place of the copy `local`: a minted object, encoded as `content`, and the
-        requests remembered so far with that of its new version, `write`."""
-        before = NO_REQUESTS if local is None else decode_recent(local.recent)
+        """Put an object in the place of the copy `local`, and remember the request of its new
+        version, `write`."""
+        base, content = local or NO_COPY, encode_object(minted)
+        remembered = self._remember(key, base.recent, write, stamp_ms)
+        recent = encode_recent(remembered)
+        record = Record(content, digest_of(content), recent, write.actor, base.hints)
+        self.store(partition, key, local, record, minted)
+        may_shrink = (
+            len(remembered.applied) >= PER_CLIENT
+            or len(minted.context.vector) >= self.limits.clock_entries
+        )
+        return Minted(record, write.dot, minted.versions_left, answer, base, may_shrink)
+
+    def _remember(self, key: bytes, recent: bytes, write: Sibling, stamp_ms: int) -> RecentRequests:
+        """The requests of a copy with one more, and without those that may be forgotten."""
+        before, entries_max = decode_recent(recent), self.limits.recent_requests_max
         self._first_stamp_ms = self._first_stamp_ms or stamp_ms
-        if len(before.applied) >= HARD_CAP_FACTOR * self.limits.recent_requests_max:
+        if len(before.applied) >= HARD_CAP_FACTOR * entries_max:
             before = before.after_restart(
-                self._ring.name,
-                started_ms=self._first_stamp_ms,
-                entries_max=self.limits.recent_requests_max,
+                self._ring.name, started_ms=self._first_stamp_ms, entries_max=entries_max
             )
-        hints = () if local is None else local.hints
         applied = (
             stamp_ms,
             write.client,
@@ -311,26 +295,17 @@ class Replica:
             write.basis,
         )
         settled: Collection[Applied] = ()
-        if local is not None and len(before.applied) >= PER_CLIENT:
-            settled = self.shared.settled_requests(key, local.recent, before)
+        if len(before.applied) >= PER_CLIENT:
+            settled = self.shared.settled_requests(key, recent, before)
         remembered = before.with_request(
             applied,
-            entries_max=self.limits.recent_requests_max,
+            entries_max=entries_max,
             retry_window_ms=self._timing.retry_window_ms,
             settled=settled,
         )
-        if len(remembered.applied) <= len(before.applied) and settled is not before.applied:
+        if settled is not before.applied and len(remembered.applied) <= len(before.applied):
             self._tell_forgotten(key, {*before.applied}.difference(remembered.applied, settled))
-        return Minted(
-            Record(content, digest_of(content), encode_recent(remembered), write.actor, hints),
-            write.dot,
-            b"" if local is None else local.digest,
-            0 if local is None else fingerprint_of(local.recent),
-            minted.versions_left,
-            answer,
-            len(remembered.applied) >= PER_CLIENT
-            or len(minted.context.vector) >= self.limits.clock_entries,
-        )
+        return remembered
 
     def _tell_forgotten(self, key: bytes, forgotten: Collection[Applied]) -> None:
         """Requests went, though a copy may be left that does not know them."""
@@ -340,27 +315,28 @@ class Replica:
             )
 
     def store(
-        self, partition: int, key: bytes, local: Record | None, record: Record, siblings: int
+        self, partition: int, key: bytes, local: Record | None, record: Record, stored: StoredObject
     ) -> None:
-        """Put a record in the place of the copy `local`."""
-        if siblings > 1 or self.conflicted:
-            self.conflicts.note(key, siblings, record)
+        """Put a record, whose content is `stored`, in the place of the copy `local`. HOT PATH."""
+        if len(stored.context.vector) >= self.limits.clock_entries:
+            note_full_clock(self.storage, stored.context)
+        if len(stored.siblings) > 1 or self.conflicted:
+            self.conflicts.note(key, stored)
         self.storage.put(partition, key, record)
         self.merkle.on_change(partition, key, local, record)
 
-    def store_all(
-        self,
-        placed: PlacedKeys,
-        copies: Sequence[Record | None],
-        records: Sequence[Record],
-        siblings: Sequence[int],
+    def store_new(
+        self, placed: PlacedKeys, records: Sequence[Record], objects: Sequence[StoredObject]
     ) -> None:
-        """Put records in the places of these copies of different keys. HOT PATH."""
-        if self.conflicted or max(siblings) > 1:
-            for key, count, record in zip(placed.keys, siblings, records, strict=True):
-                self.conflicts.note(key, count, record)
-        self.storage.put_all(placed, records)
-        self.merkle.on_changes(placed, copies, records)
+        """`store` for different keys of which nothing is here. HOT PATH."""
+        entries_max, conflicted = self.limits.clock_entries, self.conflicted
+        for key, stored in zip(placed.keys, objects, strict=True):
+            if len(stored.context.vector) >= entries_max:
+                note_full_clock(self.storage, stored.context)
+            if len(stored.siblings) > 1 or conflicted:
+                self.conflicts.note(key, stored)
+        self.storage.put_new(placed, records)
+        self.merkle.on_new(placed, records)
 
     def adopt(
         self, partition: int, key: bytes, merged: StoredObject, recent: RecentRequests
@@ -373,7 +349,7 @@ class Replica:
         record = self.read_or_lose(partition, key)
         if record is not None and record.my_actor == self.identity.actor:
             self.identity.raise_actor_epoch(self.storage)
-        self.conflicts.note(key, 0, None)
+        self.conflicts.note(key, EMPTY_OBJECT)
         if key in self.doubted:
             self.doubted.settle([key])
         self.storage.drop(partition, key)
@@ -419,7 +395,6 @@ class Replica:
             shared_by_all=shared_by_all,
         )
         if dropped:
-            note_full_clock(self.storage, shortened.context)
             self._outbox.record(
                 "clock_truncated",
                 key=key.decode("utf-8", "replace"),

@@ -9,14 +9,11 @@ client may send the request again to others, who do not know it: so it is rememb
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from msgspec import structs
 
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.recent_requests import decode_recent, encode_recent
 from kvctl_node.causality.siblings import (
-    Sibling,
     StoredObject,
     decode_object,
     digest_of,
@@ -25,7 +22,7 @@ from kvctl_node.causality.siblings import (
     merge_objects,
     replace_version,
 )
-from kvctl_node.ports import Instant
+from kvctl_node.ports import Instant, Record
 from kvctl_node.replication.replica.copies import Minted, Replica
 
 
@@ -51,10 +48,7 @@ def replace(
         return None
     replaced, write = replace_version(stored, dot, known, stamp_ms=stamp_ms)
     answer = seen.union(known.context).with_dot(write.actor, write.counter, stamp_ms)
-    content = encode_object(replaced)
-    kept = replica.follow_on(key, local, replaced, content, write, stamp_ms, answer)
-    replica.store(partition, key, local, kept.record, kept.versions)
-    return kept
+    return replica.store_minted(partition, key, local, replaced, write, stamp_ms, answer)
 
 
 def retract(
@@ -63,7 +57,7 @@ def retract(
     key: bytes,
     dot: Dot,
     known: StoredObject,
-    superseded: Sequence[Sibling],
+    base: Record,
     *,
     applied: Dot,
     given: CausalContext,
@@ -72,7 +66,7 @@ def retract(
 
     Returns the earlier version, `applied`, with all that came of it, to be replicated. `given`: the
     context that came with the request. None if the new version is not alive here any more, or if it
-    superseded something (`superseded`) that is not known to have ended otherwise.
+    superseded something of the copy `base` that is not known to have ended otherwise.
     """
     local = replica.read_or_lose(partition, key)
     if local is None:
@@ -80,6 +74,7 @@ def retract(
     stored = decode_object(local.content)
     others = tuple(one for one in stored.siblings if one.dot != dot)
     alive = {one.dot for one in known.siblings}
+    superseded = decode_object(base.content).siblings if base.content else ()
     if len(others) == len(stored.siblings) or any(
         one.dot in alive or not known.context.covers(*one.dot) for one in superseded
     ):
@@ -91,9 +86,9 @@ def retract(
     )
     content = encode_object(left)
     record = structs.replace(local, content=content, digest=digest_of(content))
-    replica.store(partition, key, local, record, len(left.siblings))
+    replica.store(partition, key, local, record, left)
     answer = given.with_dot(applied.actor, applied.counter, 0)
-    return Minted(record, applied, b"", 0, left.versions_left, answer)
+    return Minted(record, applied, left.versions_left, answer)
 
 
 def remember_unanswered(

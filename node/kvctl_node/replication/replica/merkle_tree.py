@@ -116,31 +116,22 @@ class MerkleTree:
         if partition == self._cursor.partition and key < self._cursor.key:
             self._draft.swap(key, old, new)
 
-    def on_changes(
-        self, placed: PlacedKeys, old: Sequence[Record | None], new: Sequence[Record]
-    ) -> None:
-        """Copies of different keys are replaced or made, in this very turn. HOT PATH."""
+    def on_new(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
+        """`on_change` for copies of keys of which nothing was here. HOT PATH."""
         keys, hashes, partitions = placed
         if self._unbuilt or self._cursor.partition in partitions:
-            for partition, key, before, after in zip(partitions, keys, old, new, strict=True):
-                self.on_change(partition, key, before, after)
+            for partition, key, record in zip(partitions, keys, records, strict=True):
+                self.on_change(partition, key, None, record)
             return
-        known = self._leaves
-        rows = zip(partitions, keys, hashes, old, new, strict=True)
-        for partition, key, (_, second), before, after in rows:
+        known, rows = self._leaves, zip(partitions, keys, hashes, records, strict=True)
+        for partition, key, (_, second), record in rows:
             leaves = known[partition]
             if leaves is None:
                 leaves = known[partition] = PartitionLeaves()
-            change = _hash_of(after.digest + key)
-            leaves.deletes += is_deleted(after.content)
-            if before is None:
-                leaves.keys += 1
-                leaves.content_bytes += len(key) + len(after.content)
-            else:
-                change ^= _hash_of(before.digest + key)
-                leaves.content_bytes += len(after.content) - len(before.content)
-                if leaves.deletes:
-                    leaves.deletes -= is_deleted(before.content)
+            change = _hash_of(record.digest + key)
+            leaves.keys += 1
+            leaves.deletes += is_deleted(record.content)
+            leaves.content_bytes += len(key) + len(record.content)
             leaves.leaves[second >> LEAF_SHIFT] ^= change
             leaves.sum ^= change
 

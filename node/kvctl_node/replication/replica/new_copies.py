@@ -44,12 +44,11 @@ def mint_new(
     actor = replica.identity.actor
     dot = Dot(actor, 1)
     context = EMPTY_CONTEXT.with_dot(*dot, stamp_ms)
-    contents = [
-        encode_object(
-            StoredObject(context, (Sibling(actor, 1, put.value, put.client, put.sequence),))
-        )
+    objects = [
+        StoredObject(context, (Sibling(actor, 1, put.value, put.client, put.sequence),))
         for put in requests
     ]
+    contents = list(map(encode_object, objects))
     digests = map(digest_of, contents)
     recents = [
         encode_recent(RecentRequests(0, ((stamp_ms, put.client, put.sequence, actor, 1, 0, 0),)))
@@ -59,8 +58,8 @@ def mint_new(
         Record(content, digest, recent, actor)
         for content, digest, recent in zip(contents, digests, recents, strict=True)
     ]
-    replica.store_all(placed, [None] * len(records), records, [1] * len(records))
-    return [Minted(record, dot, b"", 0, 1, context) for record in records]
+    replica.store_new(placed, records, objects)
+    return [Minted(record, dot, 1, context) for record in records]
 
 
 def apply_new(
@@ -72,10 +71,8 @@ def apply_new(
     """
     objects = decode_objects(contents)
     check_all_recent(recents)
-    replica.note_full_clocks(objects)
-    siblings = [len(stored.siblings) for stored in objects]
     records = list(map(Record, contents, map(digest_of, contents), recents))
-    replica.store_all(placed, [None] * len(records), records, siblings)
+    replica.store_new(placed, records, objects)
 
 
 def merge_copies(replica: Replica, ring: PartitionMap, copies: Sequence[SentCopy]) -> set[bytes]:

@@ -6,6 +6,7 @@ Acknowledgements are sent after the turn's commit, so "stored" always means dura
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import filterfalse
 from typing import Any
 
 from msgspec.structs import replace
@@ -37,7 +38,6 @@ from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.copies import Replica
 from kvctl_node.replication.replica.key_range import read_range, unproven_until
 from kvctl_node.replication.replica.new_copies import apply_new, may_be_held
-from kvctl_node.replication.replica.renewed_copies import apply_renewed
 
 Testimony = tuple[ReplicaState, bytes, bytes]
 """(state, content, recent requests), as `ReplicaGetReply` and `ReplicaPutReport` say it."""
@@ -113,7 +113,7 @@ class ReplicaService:
         self.on_many_puts(sender, (message,), now)
 
     def on_many_puts(self, sender: str, messages: Sequence[ReplicaPuts], now: Instant) -> None:
-        """Merge the puts of all messages, most of them together. HOT PATH.
+        """Merge the puts of all messages, those of new keys together. HOT PATH.
 
         Copies that were not those the puts were built on are reported, where that is asked for.
         Raises `ProtocolError` on bytes that are no object; some of the others are stored then, and
@@ -122,37 +122,32 @@ class ReplicaService:
         messages = [one for one in messages if not self._refuses_puts(sender, one, now)]
         puts = [put for message in messages for put in message.puts]
         placed = self._ring.map.placed([put[0] for put in puts])
-        left = self._store_together(puts, placed)
+        new = self._store_new(puts, placed)
         end = 0
         for message in messages:
             first, end = end, end + len(message.puts)
             excepted: list[int] = []
-            for at in sorted(left.intersection(range(first, end))):
+            for at in filterfalse(new.__contains__, range(first, end)):
                 testimony = self._apply_and_report(placed.partitions[at], *puts[at])
                 if testimony is not None and message.report:
                     excepted.append(at - first)
                     self._outbox.send(sender, ReplicaPutReport(message.id, *testimony, at - first))
             self._outbox.send(sender, ReplicaPutAck(message.id, excepted))
 
-    def _store_together(self, puts: Sequence[ObjectPut], placed: PlacedKeys) -> set[int]:
-        """Store what is new to all owners, and what was built on the copies that are here; returns
-        the indices of the other puts.
+    def _store_new(self, puts: Sequence[ObjectPut], placed: PlacedKeys) -> set[int]:
+        """Store the puts of keys that are new here and to their coordinator; returns their indices.
 
-        Neither tells the coordinator anything new.
+        There is nothing to report of them.
         """
         replica, new = self._replica, [at for at, (_, _, _, base, _) in enumerate(puts) if not base]
-        if not replica.all_authoritative or self._ring.moving:
-            new = []
-        if new:
-            held = may_be_held(replica, placed.at(new))
-            new = [at for place, at in enumerate(new) if place not in held]
-        left: Sequence[int] = range(len(puts))
+        if not new or not replica.all_authoritative or self._ring.moving:
+            return set()
+        held = may_be_held(replica, placed.at(new))
+        new = [at for place, at in enumerate(new) if place not in held]
         if new:
             _, contents, recents, _, _ = zip(*[puts[at] for at in new], strict=True)
             apply_new(replica, placed.at(new), contents, recents)
-            left = sorted({*left}.difference(new))
-        others = apply_renewed(replica, placed.at(left), [puts[at] for at in left])
-        return {left[at] for at in others}
+        return set(new)
 
     def on_relayed_put(self, _: str, message: RelayedPut, now: Instant) -> None:
         """A put from another data center: pass it on to the other owners here, and store it.

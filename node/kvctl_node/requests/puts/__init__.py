@@ -7,6 +7,5 @@
 * `older_versions`: what an overwrite has found and cannot supersede itself.
 * `waiting_put`: a put that waits for owners that have only just joined.
 * `put_answers`: the words and the kind of failure of every way in which a put can end.
-* `put_storing`: stores the puts of one frame here, all together.
 * `put_batch`: puts of one frame for the same replicas.
 """

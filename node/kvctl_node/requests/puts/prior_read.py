@@ -1,7 +1,7 @@
 """What a put learns before it mints a version: from its own copy alone, or from a read quorum.
 
 An overwriting put supersedes the versions that are there. Usually the coordinator takes them from
-its own copy (`copy_to_overwrite`), and the replicas report others with their acknowledgements. In
+its own copy (`Replica.overwrite`), and the replicas report others with their acknowledgements. In
 two cases it must ask the replicas first, with a `PriorRead`. A retry has to find out whether an
 earlier attempt was applied. And a local copy that is damaged, doubted or missing proves nothing.
 
@@ -18,12 +18,11 @@ from typing import Final
 import msgspec
 
 from kvctl_node.causality.causal_context import CausalContext
-from kvctl_node.causality.recent_requests import mentions
-from kvctl_node.causality.siblings import EMPTY_OBJECT, decode_object
+from kvctl_node.causality.siblings import decode_object
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaGetReply, ReplicaSame
-from kvctl_node.replication.replica.copies import Copy, Minted
+from kvctl_node.replication.replica.copies import Minted
 from kvctl_node.replication.replica.corrections import replace
 from kvctl_node.requests.read_round import ReadRound
 from kvctl_node.requests.request import CoordinatingNode, Reply
@@ -35,23 +34,6 @@ _OVERWRITE: Final = int(PutKind.OVERWRITE)
 def as_retry(request: ClientPut) -> ClientPut:
     """The same put as a retry: if it is stored already, it has to find that version."""
     return request if request.attempt else msgspec.structs.replace(request, attempt=1)
-
-
-def copy_to_overwrite(
-    here: CoordinatingNode, request: ClientPut, partition: int, slots: Slots
-) -> Copy | None:
-    """The local copy, if it is worth building on without asking anybody first; else None."""
-    if slots.degraded and slots.quorum(here.quorum.r).is_missed:
-        return None
-    local, counts = here.replica.witness(partition, request.key)
-    if not counts:
-        return None
-    if local is None:
-        return Copy(None, EMPTY_OBJECT)
-    if mentions(local.recent, request.client, request.sequence):
-        return None
-    stored = decode_object(local.content)
-    return Copy(local, stored)
 
 
 class PriorRead(ReadRound):
@@ -116,7 +98,7 @@ class PriorRead(ReadRound):
             answer = stored.context  # its value is all there is; else others came after it
         else:
             answer = given.with_dot(dot.actor, dot.counter, 0)
-        adopted = Minted(record, dot, b"", 0, stored.versions_left, answer)
+        adopted = Minted(record, dot, stored.versions_left, answer)
         if not (was_under_way and request.kind == _OVERWRITE and len(stored.siblings) > 1):
             return adopted
         if any(one.dot == dot and one.replaces for one in stored.siblings):

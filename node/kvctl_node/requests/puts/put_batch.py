@@ -7,52 +7,48 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from kvctl_node.causality.causal_context import CausalContext
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
+from kvctl_node.causality.recent_requests import fingerprint_of
 from kvctl_node.causality.siblings import encode_context
+from kvctl_node.errors import OverloadedError
+from kvctl_node.ownership.ring.key_hash import PlacedKeys
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut, PutDone, PutKind, PutsDone, ReplyMessage
 from kvctl_node.protocol.peer_messages import ReplicaPutAck, ReplicaPuts
+from kvctl_node.replication.replica.copies import Minted
+from kvctl_node.replication.replica.new_copies import may_be_held, mint_new
 from kvctl_node.requests.checks import RequestChecks
 from kvctl_node.requests.in_flight import RequestsInFlight
 from kvctl_node.requests.puts.prior_read import as_retry
 from kvctl_node.requests.puts.put_answers import tell_written
 from kvctl_node.requests.puts.put_coordinator import PutCoordinator
-from kvctl_node.requests.puts.put_storing import Puts, PutStoring, Stored, Waiting
 from kvctl_node.requests.puts.sending import keep_hints_here, spread
 from kvctl_node.requests.request import CoordinatingNode, Origin
 from kvctl_node.requests.request_batch import (
+    Gathering,
     Grouping,
-    Member,
     RequestBatch,
     least_deadline_ms,
     level_of,
 )
-from kvctl_node.requests.slots import SlotChooser, Slots
+from kvctl_node.requests.slots import SlotChooser
 
-_OVERWRITE: Final = int(PutKind.OVERWRITE)
-_WITH_CONTEXT: Final = frozenset((int(PutKind.CONTEXT), int(PutKind.RESTORE)))
+OVERHEAD_BYTES: Final = 64
+"""Of a put in a message, besides key, object and requests."""
+
+_OVERWRITE, _BLIND = int(PutKind.OVERWRITE), int(PutKind.BLIND)
 
 
-class PutBatch(RequestBatch[ClientPut, Stored]):
+class PutBatch(RequestBatch[ClientPut, Minted]):
     """Coordinates first attempts of puts: all of them overwrite, or none does."""
 
     op = "put"
     agreement = ReplicaPutAck
 
-    def __init__(
-        self,
-        here: CoordinatingNode,
-        table: RequestsInFlight,
-        client: bytes,
-        slots: Slots,
-        members: Sequence[Member[ClientPut, Stored]],
-        now: Instant,
-        *,
-        overwrites: bool,
-    ) -> None:
-        super().__init__(here, table, client, slots, members, now)
-        self.overwrites = overwrites
+    @property
+    def overwrites(self) -> bool:
         """Whether its puts overwrite."""
+        return self._requests[0].kind == _OVERWRITE
 
     def _again(self, request: ClientPut) -> ClientPut:
         return as_retry(request)
@@ -62,10 +58,10 @@ class PutBatch(RequestBatch[ClientPut, Stored]):
         # Overwriting needs R witnesses of what was there, and an acknowledgement is one.
         self._begin(max(quorum.w, quorum.r) if self.overwrites else quorum.w)
         puts = []
-        for request, stored in zip(self._requests, self._done_here, strict=True):
-            minted = stored.minted
-            content, recent = minted.record.content, minted.record.recent
-            puts.append((request.key, content, recent, minted.base, minted.base_recent))
+        for request, minted in zip(self._requests, self._done_here, strict=True):
+            record, base = minted.record, minted.base
+            base_recent = fingerprint_of(base.recent)
+            puts.append((request.key, record.content, record.recent, base.digest, base_recent))
         message = ReplicaPuts(self.id, puts, self._ends_ms, self.overwrites)
         spread(self.here, self.slots, message)
         if self.here.observer.active:
@@ -89,10 +85,9 @@ class PutBatch(RequestBatch[ClientPut, Stored]):
         context: CausalContext | None = None
         sharing: list[int] = []
         """The ids that the last reply is for, once they are several."""
-        for at, (request, stored) in enumerate(zip(self._requests, self._done_here, strict=True)):
+        for at, (request, minted) in enumerate(zip(self._requests, self._done_here, strict=True)):
             if at in apart:
                 continue
-            minted = stored.minted
             if minted.answer is not context:
                 context, sharing = minted.answer, []
                 encoded = encode_context(context)
@@ -109,12 +104,12 @@ class PutBatch(RequestBatch[ClientPut, Stored]):
     def _tell_some(self, acked: tuple[str, ...]) -> None:
         """Of the first few writes, unless there were many just now."""
         outbox, began_s = self.here.outbox, self.began.monotonic_s
-        for at, (request, stored) in enumerate(zip(self._requests, self._done_here, strict=True)):
+        for at, (request, minted) in enumerate(zip(self._requests, self._done_here, strict=True)):
             if at in self._apart:
                 continue
             if not outbox.may_tell(began_s):
                 break
-            tell_written(outbox, request, stored.minted, acked, self.slots)
+            tell_written(outbox, request, minted, acked, self.slots)
 
     def _consider(self) -> None:
         super()._consider()
@@ -122,9 +117,9 @@ class PutBatch(RequestBatch[ClientPut, Stored]):
         is_everywhere = len(acked) == len(slots.by_node) and not slots.degraded
         if self.overwrites and is_everywhere and not slots.other_row:
             note, apart = self.here.replica.shared.note, self._apart
-            for at, stored in enumerate(self._done_here):
-                if stored.minted.may_shrink and at not in apart:
-                    note(self._requests[at].key, stored.minted.record)
+            for at, minted in enumerate(self._done_here):
+                if minted.may_shrink and at not in apart:
+                    note(self._requests[at].key, minted.record)
 
     @property
     def _matters(self) -> bool:
@@ -140,8 +135,7 @@ class PutBatch(RequestBatch[ClientPut, Stored]):
         one = PutCoordinator(
             self.here, request, self._partitions[at], self.slots, origin, self.began
         )
-        stored = self._done_here[at]
-        one.go_on(stored.minted, stored.before, self._quorum, answered=self.answered)
+        one.go_on(self._done_here[at], self._quorum, answered=self.answered)
         return one
 
 
@@ -160,38 +154,79 @@ class PutBatching(NamedTuple):
         stored. HOT PATH.
 
         A put goes alone if anything about it is special: what it asks for, how long it may take, an
-        owner that is away, a retry, a context, or a copy here on which it cannot build.
+        owner that is away, a retry, a context, or a copy here on which it cannot build. The caller
+        has made sure that copies are authoritative (`Replica.all_authoritative`).
         """
         here, reason_against = self.here, self.checks.refusal
+        if not here.storage.accepts_writes():
+            return [], list(requests)
         level = level_of(requests[0].w)
         usual_w = (level,) if level else here.quorum.usual_w
         least_ms = least_deadline_ms(here, now)
-        placed = here.ring.map.placed([request.key for request in requests])
-        overwriting: Puts = Grouping(here, self.slots, level=level, reads=False)
-        adding: Puts = Grouping(here, self.slots, level=level, reads=False)
-        to_overwrite: list[Waiting] = []
-        to_add: list[Waiting] = []
+        # Overwrites come first: to store the others may put a copy in doubt.
+        by_kind: dict[int, list[ClientPut]] = {_OVERWRITE: [], _BLIND: []}
         alone: list[ClientPut] = []
-        for at, (request, partition) in enumerate(zip(requests, placed.partitions, strict=True)):
-            kind, gathering = request.kind, None
-            if not (
-                kind in _WITH_CONTEXT
-                or request.deadline_ms < least_ms
-                or request.attempt
-                or request.w not in usual_w
-                or request.mode
-                or reason_against(request, now) is not None
+        for request in requests:
+            if (
+                request.kind in by_kind
+                and request.deadline_ms >= least_ms
+                and request.w in usual_w
+                and not (request.attempt or request.mode)
+                and reason_against(request, now) is None
             ):
-                gathering = (overwriting if kind == _OVERWRITE else adding).of(partition)
-            if gathering is None:
-                alone.append(request)
+                by_kind[request.kind].append(request)
             else:
-                (to_overwrite if kind == _OVERWRITE else to_add).append((at, request, gathering))
-        alone += PutStoring(here, to_overwrite, placed, now, overwrites=True).run()
-        alone += PutStoring(here, to_add, placed, now, overwrites=False).run()
-        batches = [
-            PutBatch(here, self.table, client, *part, now, overwrites=grouping is overwriting)
-            for grouping in (overwriting, adding)
-            for part in grouping.parts()
-        ]
+                alone.append(request)
+        batches: list[PutBatch] = []
+        for of_kind in filter(None, by_kind.values()):
+            grouping: Grouping[ClientPut, Minted]
+            grouping = Grouping(here, self.slots, level=level, reads=False)
+            alone += self._store(of_kind, grouping, now)
+            batches += [PutBatch(here, self.table, client, *part, now) for part in grouping.parts()]
         return batches, alone
+
+    def _store(
+        self, requests: Sequence[ClientPut], grouping: Grouping[ClientPut, Minted], now: Instant
+    ) -> list[ClientPut]:
+        """Store puts of one kind and gather them by their replicas; returns those that were not."""
+        placed = self.here.ring.map.placed([request.key for request in requests])
+        gatherings = list(map(grouping.of, placed.partitions))
+        minted_new = self._store_new(requests, placed, gatherings, now)
+        left: list[ClientPut] = []
+        for at, (request, partition) in enumerate(zip(requests, placed.partitions, strict=True)):
+            gathering = gatherings[at]
+            if gathering is None:
+                left.append(request)
+                continue
+            minted = minted_new.get(at) or self._store_one(request, partition, now)
+            if minted is None:
+                left.append(request)
+                continue
+            record = minted.record
+            size_bytes = len(request.key) + len(record.content) + len(record.recent)
+            gathering.members.append((request, partition, minted, size_bytes + OVERHEAD_BYTES))
+        return left
+
+    def _store_new(
+        self,
+        requests: Sequence[ClientPut],
+        placed: PlacedKeys,
+        gatherings: Sequence[Gathering[ClientPut, Minted] | None],
+        now: Instant,
+    ) -> dict[int, Minted]:
+        """Keys of which nothing is here are stored together. Returns them by their indices."""
+        replica = self.here.replica
+        held = may_be_held(replica, placed)
+        new = [at for at, one in enumerate(gatherings) if one is not None and at not in held]
+        minted = mint_new(replica, placed.at(new), [requests[at] for at in new], now.wall_ms)
+        return dict(zip(new, minted, strict=True))
+
+    def _store_one(self, request: ClientPut, partition: int, now: Instant) -> Minted | None:
+        """Store it over or beside what is here; None if that is not to be done in a batch."""
+        replica = self.here.replica
+        if request.kind == _OVERWRITE:
+            return replica.overwrite(partition, request, now.wall_ms)
+        try:
+            return replica.mint(partition, request, EMPTY_CONTEXT, now.wall_ms)
+        except OverloadedError:
+            return None

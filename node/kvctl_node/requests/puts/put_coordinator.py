@@ -29,9 +29,9 @@ from typing import Final
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
 from kvctl_node.causality.context_token import decode_token
-from kvctl_node.causality.recent_requests import NO_REQUESTS
+from kvctl_node.causality.recent_requests import NO_REQUESTS, fingerprint_of
 from kvctl_node.causality.restored_object import restored_object
-from kvctl_node.causality.siblings import EMPTY_OBJECT, StoredObject, decode_object
+from kvctl_node.causality.siblings import decode_object
 from kvctl_node.config import QuorumMode
 from kvctl_node.errors import FailureKind, InvalidRequestError, OverloadedError, WrongContextError
 from kvctl_node.ports import Instant
@@ -43,7 +43,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaRefused,
 )
 from kvctl_node.protocol.trace_messages import NEXT_ROUND, ROUND_BITS
-from kvctl_node.replication.replica.copies import Copy, Minted
+from kvctl_node.replication.replica.copies import Minted
 from kvctl_node.replication.replica.corrections import remember_unanswered, replace, retract
 from kvctl_node.requests.puts import put_answers
 from kvctl_node.requests.puts.older_versions import (
@@ -51,7 +51,7 @@ from kvctl_node.requests.puts.older_versions import (
     left_by_earlier_attempt,
     still_alive,
 )
-from kvctl_node.requests.puts.prior_read import PriorRead, as_retry, copy_to_overwrite
+from kvctl_node.requests.puts.prior_read import PriorRead, as_retry
 from kvctl_node.requests.puts.put_answers import tell_written
 from kvctl_node.requests.puts.sending import keep_hints_for_away, keep_hints_here, spread
 from kvctl_node.requests.quorum import Quorum
@@ -99,8 +99,6 @@ class PutCoordinator(RequestCoordinator):
         """Whether the replicas report what they held before."""
         self._reports: ReadRound | None = None
         """What they reported; None while all held what was here."""
-        self._before: StoredObject = EMPTY_OBJECT
-        """The local copy on which an overwrite was built."""
         self._older: frozenset[Dot] = frozenset()
         """Versions in the copy that was sent, which have to go before the put succeeds."""
 
@@ -125,16 +123,22 @@ class PutCoordinator(RequestCoordinator):
                 return
         if request.attempt:
             self._read(now)
-            return
-        if request.kind != _OVERWRITE:
+        elif request.kind == _OVERWRITE:
+            self._overwrite(now)
+        else:
             self._replicate_new(self._given, now)
-            return
-        copy = copy_to_overwrite(here, request, self._partition, self._slots.read_row)
-        if copy is None:
+
+    def _overwrite(self, now: Instant) -> None:
+        """Build on the local copy, if it counts and a read quorum can say what else there was."""
+        here, reads = self.here, self._slots.read_row
+        minted = None
+        if not (reads.degraded and reads.quorum(here.quorum.r).is_missed):
+            minted = here.replica.overwrite(self._partition, self._request, now.wall_ms)
+        if minted is None:
             self._read(now)
         else:
-            self._reporting, self._before = True, copy.stored
-            self._replicate_new(None, now, copy)
+            self._reporting = True
+            self._replicate(minted, now)
 
     def too_few_reachable(self) -> Failed:
         """Why it cannot begin, if its quorum is missed from the start."""
@@ -203,21 +207,9 @@ class PutCoordinator(RequestCoordinator):
 
     # ------------------------------------------------------------ replicating
 
-    def _replicate_new(
-        self, seen: CausalContext | None, now: Instant, copy: Copy | None = None
-    ) -> None:
-        request = self._request
+    def _replicate_new(self, seen: CausalContext | None, now: Instant) -> None:
         try:
-            minted = self.here.replica.mint(
-                self._partition,
-                request.key,
-                request.value,
-                seen=seen,
-                request=(request.client, request.sequence),
-                attempt=request.attempt,
-                stamp_ms=now.wall_ms,
-                copy=copy,
-            )
+            minted = self.here.replica.mint(self._partition, self._request, seen, now.wall_ms)
         except OverloadedError as error:
             self.fail_with(error, FailureKind.OVERLOADED)
             return
@@ -242,25 +234,15 @@ class PutCoordinator(RequestCoordinator):
             return
         record = here.replica.adopt(self._partition, request.key, restored, NO_REQUESTS)
         versions, named = decode_object(record.content).versions_left, restored.siblings[-1].dot
-        self._replicate(Minted(record, named, b"", 0, versions, restored.context), now)
+        self._replicate(Minted(record, named, versions, restored.context), now)
 
-    def go_on(
-        self,
-        minted: Minted,
-        before: StoredObject | None,
-        quorum: Quorum,
-        *,
-        answered: bool,
-    ) -> None:
+    def go_on(self, minted: Minted, quorum: Quorum, *, answered: bool) -> None:
         """Instead of `start`: it was stored here and sent to the others already.
 
-        `before`: the copy on which an overwrite was built, None for another put. Those in `quorum`
-        have stored it, and had held what was here.
+        Those in `quorum` have stored it, and had held what was here.
         """
-        self._minted = minted
-        if before is not None:
-            self._reporting, self._before = True, before
-        self.answered = answered
+        self._minted, self.answered = minted, answered
+        self._reporting = self._request.kind == _OVERWRITE
         self._quorum.add_all(quorum)
 
     def _replicate(self, minted: Minted, now: Instant) -> None:
@@ -279,10 +261,10 @@ class PutCoordinator(RequestCoordinator):
             record.content,
             record.recent,
             self.deadline_ms,
-            minted.base,
+            minted.base.digest,
             "",
             self._reporting,
-            minted.base_recent,
+            fingerprint_of(minted.base.recent),
         )
         spread(here, slots, message, self._request.attempt)
         if slots.degraded:
@@ -362,8 +344,8 @@ class PutCoordinator(RequestCoordinator):
             minted = replace(*place, dot, known, self._minted.answer, now)
         else:
             # An earlier attempt had been applied after all, and something came after it.
-            before, given = self._before.siblings, self._given
-            minted = retract(*place, dot, known, before, applied=applied, given=given)
+            base, given = self._minted.base, self._given
+            minted = retract(*place, dot, known, base, applied=applied, given=given)
         if minted is not None:
             self._replicate_again(minted, now)
         elif applied is not None:
@@ -386,7 +368,7 @@ class PutCoordinator(RequestCoordinator):
         record = here.replica.apply(*place, sent.record.content, sent.record.recent)
         stored = decode_object(record.content)
         self._older = still_alive(self._older, stored)
-        copy = Minted(record, sent.dot, b"", 0, stored.versions_left, sent.answer)
+        copy = Minted(record, sent.dot, stored.versions_left, sent.answer)
         self._replicate_again(copy, now)
 
     def _replicate_again(self, minted: Minted, now: Instant) -> None:

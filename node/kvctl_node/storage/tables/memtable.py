@@ -69,18 +69,14 @@ class Memtable:
         self.memory_bytes += size
         self.entries[key] = record
 
-    def put_all(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
-        """Set the records of different keys. HOT PATH."""
-        keys, entries = placed.keys, self.entries
-        replaced = [entries[key] for key in keys if key in entries]
-        if len(replaced) < len(keys):
-            new = placed
-            if replaced:
-                new = placed.at([at for at, key in enumerate(keys) if key not in entries])
-            self._partitions.extend(new.partitions)
-            self.memory_bytes += ENTRY_OVERHEAD_BYTES * len(new.keys) + sum(map(len, new.keys))
-        self.memory_bytes += _content_bytes(records) - _content_bytes(replaced)
-        entries.update(zip(keys, records, strict=True))
+    def put_new(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
+        """Set the records of different keys, which it knows nothing of. HOT PATH."""
+        keys = placed.keys
+        self._partitions.extend(placed.partitions)
+        self.memory_bytes += ENTRY_OVERHEAD_BYTES * len(keys) + sum(map(len, keys))
+        self.memory_bytes += sum([len(one.content) + len(one.recent) for one in records])
+        self.entries.update(zip(keys, records, strict=True))
+        assert len(self.entries) == len(self._partitions)
 
     def may_hold(self, keys: Sequence[bytes]) -> set[int]:
         """Which of these keys, by index, this memtable knows something of. HOT PATH."""
@@ -141,7 +137,3 @@ class Memtable:
         ):
             found[partition].append(key)
         return found
-
-
-def _content_bytes(records: Sequence[Record | None]) -> int:
-    return sum([len(one.content) + len(one.recent) for one in records if one is not None])

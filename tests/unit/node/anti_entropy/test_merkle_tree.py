@@ -38,13 +38,14 @@ class Disk:
         self.storage.put(partition, key, record(number))
         self.tree.on_change(partition, key, old, record(number))
 
-    def put_all(self, keys: list[bytes], number: int) -> None:
-        """Together, whether or not they are there."""
+    def put_new(self, keys: list[bytes], number: int) -> None:
+        """Those that are not there, together."""
         places = [(partition_of(key, self.partitions), key) for key in keys]
-        old = [self.storage.get(*place) for place in places]
-        new = [record(number + at) for at in range(len(keys))]
-        self.storage.put_all(placed(places), new)
-        self.tree.on_changes(placed(places), old, new)
+        held = self.storage.may_hold(placed(places))
+        new = placed(place for at, place in enumerate(places) if at not in held)
+        records = [record(number + at) for at in range(len(new.keys))]
+        self.storage.put_new(new, records)
+        self.tree.on_new(new, records)
 
     def drop(self, key: bytes) -> None:
         partition = partition_of(key, self.partitions)
@@ -69,7 +70,7 @@ STEPS = st.lists(
         st.tuples(st.just("slice"), st.just(b""), st.integers(1, 9)),
         st.tuples(st.just("build"), st.just(b""), st.integers(1, 9)),
         st.tuples(st.just("put"), st.sampled_from(KEYS), st.integers(1, 1000)),
-        st.tuples(st.just("put all"), st.sampled_from(KEYS), st.integers(1, 1000)),
+        st.tuples(st.just("put new"), st.sampled_from(KEYS), st.integers(1, 1000)),
         st.tuples(st.just("drop"), st.sampled_from(KEYS), st.just(0)),
         st.tuples(st.just("rebuild"), st.just(b""), st.integers(0, 1)),
         st.tuples(st.just("lost"), st.just(b""), st.integers(0, 1)),
@@ -89,9 +90,9 @@ def test_the_tree_equals_its_recomputation_after_any_writes_during_any_rebuilds(
     for kind, key, number in steps:
         if kind == "put":
             disk.put(key, number)
-        elif kind == "put all":
+        elif kind == "put new":
             first = KEYS.index(key)
-            disk.put_all(KEYS[first : first + 5], number)
+            disk.put_new(KEYS[first : first + 5], number)
         elif kind == "drop":
             disk.drop(key)
         elif kind == "slice":
@@ -188,9 +189,9 @@ def test_deleted_keys_are_no_keys_however_they_came_and_go() -> None:
     tree.build_slice(MemoryStorageEngine(), 1)
     keys = placed([(0, b"a"), (0, b"b")])
     seen = []
-    tree.on_changes(keys, [None, None], [there, gone])
+    tree.on_new(keys, [there, gone])
     seen.append(tree.key_estimate((0,), 9))
-    tree.on_changes(keys, [there, gone], [gone, gone])
+    tree.on_change(0, b"a", there, gone)
     seen.append(tree.key_estimate((0,), 9))
     tree.on_change(0, b"a", gone, there)
     seen.append(tree.key_estimate((0,), 9))

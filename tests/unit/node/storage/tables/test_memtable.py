@@ -25,11 +25,11 @@ def test_records_put_together_count_like_those_put_one_by_one(
         for at, key in enumerate(before):
             memtable.put(key[0], key, record(at) if at % 4 else None)
     assert together.may_hold(after) == {at for at, key in enumerate(after) if key in before}
-    places = [(key[0], key) for key in after]
-    for factor in (2, 3):  # the second time there is a record of each of them
-        records = [record(factor * at) for at in range(len(after))]
-        together.put_all(placed(places), records)
-        for place, one in zip(places, records, strict=True):
-            one_by_one.put(*place, one)
-        assert together.memory_bytes == one_by_one.memory_bytes
-        assert list(together.batches()) == list(one_by_one.batches())
+    places = [(key[0], key) for key in after if key not in before]
+    records = [record(2 * at) for at in range(len(places))]
+    together.put_new(placed(places), records)
+    for place, one in zip(places, records, strict=True):
+        one_by_one.put(*place, record(7))
+        one_by_one.put(*place, one)
+    assert together.memory_bytes == one_by_one.memory_bytes
+    assert list(together.batches()) == list(one_by_one.batches())
