@@ -56,6 +56,7 @@ from kvctl_node.protocol.peer_messages import (
     PingAck,
     ReplicaPuts,
 )
+from kvctl_node.protocol.repair_messages import RepairQuestion
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 
 
@@ -125,11 +126,16 @@ class Node:
     def _with_timers(
         self, handler: Callable[[str, Any, Instant], None]
     ) -> Callable[[str, Any, Instant], None]:
-        """The part that got such a message may have a next step to take in this turn."""
+        """The part that got such a message may have a next step to take in this turn. What comes
+        too late does not get to it."""
+        is_over, service = self._config.timing.is_over, self.parts.replica_service
 
         def handle(sender: str, message: Any, now: Instant) -> None:
             self.timers.wanted = True
-            handler(sender, message, now)
+            if isinstance(message, RepairQuestion) and is_over(message.deadline_ms, now.wall_ms):
+                service.stale_requests += 1
+            else:
+                handler(sender, message, now)
 
         return handle
 

@@ -16,11 +16,7 @@ SentCopy = tuple[bytes, bytes, bytes]
 
 
 class HandoffPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=100):
-    """You have missed this: merge the object into your copy, durably.
-
-    Not after the deadline: another copy of the message may have come in time, and the tombstone
-    that superseded the hint be forgotten since.
-    """
+    """You have missed this: merge the object into your copy, durably."""
 
     id: int
     key: bytes
@@ -208,19 +204,18 @@ class ReapDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=94):
     dropped: tuple[bool, ...]
 
 
+RepairQuestion = (
+    HandoffPut | HomeCopies | MerkleQuery | MerkleKeys | RepairKeys | ReapQuestion | ReapOrder
+)
+"""None is acted on after its deadline. Nobody waits for the answer then, and a key whose copy it
+brings may have been deleted and forgotten since."""
 CoOwnerMessage = (
-    HandoffPut
-    | HomeCopies
+    RepairQuestion
     | HomeHeld
-    | MerkleQuery
     | MerkleReply
-    | MerkleKeys
     | MerkleKeysReply
-    | RepairKeys
     | RepairKeysReply
-    | ReapQuestion
     | ReapAnswer
-    | ReapOrder
     | ReapDone
 )
 """They mean something only between nodes that act by the same ring."""

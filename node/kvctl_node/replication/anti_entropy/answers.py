@@ -11,7 +11,6 @@ from typing import Any
 
 import msgspec
 
-from kvctl_node.config import TimingConfig
 from kvctl_node.errors import CorruptRecordError, ProtocolError
 from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.ports import Instant, Record
@@ -44,7 +43,6 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
     ring: RingInForce
     replica: Replica
     outbox: Outbox
-    timing: TimingConfig
     pair_with: Callable[[str], PairTree]
     """The tree shared with a peer."""
 
@@ -57,8 +55,6 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
 
     def on_merkle_query(self, sender: str, message: MerkleQuery, now: Instant) -> None:
         """Say which hashes differ from the asker's. Raises `ProtocolError`."""
-        if self.timing.is_over(message.deadline_ms, now.wall_ms):
-            return
         pair = self.pair_with(sender)
         if not pair.ready:
             self.outbox.send(sender, MerkleReply(message.id, MerkleState.BUILDING))
@@ -87,8 +83,6 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
 
     def on_merkle_keys(self, sender: str, message: MerkleKeys, now: Instant) -> None:
         """Say which keys differ: those listed, and those of the page the asker does not have."""
-        if self.timing.is_over(message.deadline_ms, now.wall_ms):
-            return
         if message.sparse:  # kvctl 0.2.0 asks for many partitions at once, or else one by one
             reply = MerkleKeysReply(message.id, (), None, message.sparse)
             self.outbox.send(sender, reply)
@@ -137,8 +131,6 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
 
     def on_repair_keys(self, sender: str, message: RepairKeys, now: Instant) -> None:
         """Merge what came, durably with this turn, and answer with what the asker lacks."""
-        if self.timing.is_over(message.deadline_ms, now.wall_ms):
-            return
         if not self.replica.storage.accepts_writes():
             self.outbox.send(sender, RepairKeysReply(message.id, MerkleState.REFUSED))
             return

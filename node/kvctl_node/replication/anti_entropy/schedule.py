@@ -91,7 +91,7 @@ class AntiEntropy:
         self._tree = replica.merkle
         rate = RepairRate(keys_per_s=self._config.keys_per_s, bytes_per_s=self._config.bytes_per_s)
         self._here = ComparingNode(config, ring, replica, liveness, outbox, rate)
-        self._answers = AntiEntropyAnswers(ring, replica, outbox, config.timing, self.pair_with)
+        self._answers = AntiEntropyAnswers(ring, replica, outbox, self.pair_with)
         self._pairs: dict[str, PairTree] = {}
         self._running: dict[str, Comparison] = {}
         """Peer → the comparison under way with it."""

@@ -253,8 +253,6 @@ class StrayCopies:
 
     def on_home_copies(self, sender: str, message: HomeCopies, now: Instant) -> None:
         """Merge what came, durably with this turn, and say what is here."""
-        if self._timing.is_over(message.deadline_ms, now.wall_ms):
-            return
         replica, ring = self._replica, self._ring
         held = []
         for key, digest, content, recent in message.copies:

@@ -198,9 +198,6 @@ class ReplicaService:
 
         What is not to stay here is not taken: its holder looks for those who will own the key.
         """
-        if self._clock.is_over(message.deadline_ms, now):
-            self.stale_requests += 1  # its holder sends it again
-            return
         key, content, recent = message.key, message.content, message.recent
         partition, holder = self._ring.map.partition_of(key), message.origin or sender
         if message.onward:

@@ -196,15 +196,13 @@ class TombstoneReaping:
 
     def on_reap_question(self, sender: str, message: ReapQuestion, now: Instant) -> None:
         """Answer for this node."""
-        if not self._timing.is_over(message.deadline_ms, now.wall_ms):
-            clear = tuple(self._is_clear(Tombstone(*one)) for one in message.keys)
-            self._outbox.send(sender, ReapAnswer(message.id, clear))
+        clear = tuple(self._is_clear(Tombstone(*one)) for one in message.keys)
+        self._outbox.send(sender, ReapAnswer(message.id, clear))
 
     def on_reap_order(self, sender: str, message: ReapOrder, now: Instant) -> None:
         """Drop what may be dropped, durably with this turn, and say so."""
-        if not self._timing.is_over(message.deadline_ms, now.wall_ms):
-            dropped = self._drop([Tombstone(*one) for one in message.keys], now)
-            self._outbox.send(sender, ReapDone(message.id, tuple(dropped)))
+        dropped = self._drop([Tombstone(*one) for one in message.keys], now)
+        self._outbox.send(sender, ReapDone(message.id, tuple(dropped)))
 
     def _is_clear(self, tombstone: Tombstone) -> bool:
         """A primary: just this copy and nothing else; anybody else: nothing at all."""

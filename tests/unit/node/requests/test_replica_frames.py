@@ -21,6 +21,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaSame,
     ReplicaState,
 )
+from kvctl_node.protocol.repair_messages import HandoffPut, HomeCopies, RepairKeys
 
 
 @pytest.fixture
@@ -107,6 +108,20 @@ def test_what_is_past_its_deadline_is_left_and_the_rest_is_done(cluster: Virtual
     assert told[1:] == [ReplicaPutAck(2), ReplicaSame(4)]
     assert node.parts.replica_service.stale_requests == 2
     assert held(cluster, b"late") is None
+
+
+@pytest.mark.parametrize("late_ms", [0, 1])
+def test_a_repair_is_merged_only_until_its_deadline(cluster: VirtualCluster, late_ms: int) -> None:
+    content = content_of(b"v")
+    deadline_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - late_ms
+    told = answers(
+        cluster,
+        HandoffPut(1, b"a", content, b"", deadline_ms),
+        HomeCopies(2, ((b"b", digest_of(content), content, b""),), deadline_ms),
+        RepairKeys(3, ((b"c", content, b""),), deadline_ms),
+    )
+    assert len(told) == 3 - cluster.node("n1").parts.replica_service.stale_requests
+    assert {held(cluster, key) for key in (b"a", b"b", b"c")} == {None if late_ms else content}
 
 
 def test_several_gets_in_one_message_are_answered_as_one_but_for_those_that_differ(
