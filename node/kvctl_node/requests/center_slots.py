@@ -51,7 +51,7 @@ class CenterSlotChooser(SlotChooser):
         row, peers = self._map.owners[partition], self._liveness.peers
         reachable = self._liveness.reachable
         away = frozenset(peers).difference(reachable) if len(reachable) < len(peers) else _NOBODY
-        level = self._level_of(wanted)
+        level = self._quorum.level_of(wanted)
         circumstances = row, level, reads, self._quorum.mode_of(requested_mode), away
         known = self._known.get(circumstances)
         if known is None:
@@ -66,9 +66,6 @@ class CenterSlotChooser(SlotChooser):
                 self._known[circumstances] = known
         return known
 
-    def _level_of(self, wanted: int) -> int:
-        return wanted if wanted < 0 else _QUORUM if wanted else self._quorum.level
-
     def _groups_of(self, row: Row, nodes: Collection[str]) -> tuple[Group, ...]:
         """A majority of the owners in each data center, this node's own first."""
         centers = self._ring.centers
@@ -80,7 +77,7 @@ class CenterSlotChooser(SlotChooser):
         return tuple(groups)
 
     def _second_groups(self, row: Row, there: Collection[str], wanted: int) -> tuple[Group, ...]:
-        level = self._level_of(wanted)
+        level = self._quorum.level_of(wanted)
         if level == _QUORUM:
             return super()._second_groups(row, there, wanted)
         groups = self._groups_of(row, there)

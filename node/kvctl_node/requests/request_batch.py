@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Hashable, Iterator, Sequence
-from typing import ClassVar, Final, Generic, TypeVar
+from typing import ClassVar, Generic, TypeVar
 
 from kvctl_node.config.data_centers import Level
 from kvctl_node.errors import ProtocolError
@@ -49,13 +49,11 @@ LEAST_SHARE = 0.5
 """Requests with less than this part of the longest time for replicas go alone. They would cut short
 the time of the others."""
 
-_QUORUM: Final = int(Level.QUORUM)
-
 Request = TypeVar("Request", ClientGet, ClientPut)
 Done = TypeVar("Done")
 
 
-def level_of(wanted: int) -> int:
+def named_level(wanted: int) -> int:
     """The level that the R or W of a request stands for, 0 if it is none.
 
     Requests of one frame have one level nearly always; those that differ from the first go alone.
@@ -204,8 +202,8 @@ class RequestBatch(RequestCoordinator, Generic[Request, Done]):
     def _kept(self, wanted: int, count: int) -> int:
         """The R or W with which a request leaves, whatever the node is told later: its level, or
         the usual one, and `count` where that is a number of replicas."""
-        level = level_of(wanted or self.here.quorum.level)
-        return count if level in (0, _QUORUM) else level
+        level = self.here.quorum.level_of(wanted)
+        return count if level == Level.QUORUM else level
 
     def _again(self, request: Request) -> Request:
         """The request as it is taken up again."""

@@ -16,8 +16,6 @@ A scan is not a snapshot: writes that happen meanwhile may or may not appear.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from kvctl_node.causality.recent_requests import decode_recent
 from kvctl_node.causality.siblings import (
     Sibling,
@@ -32,12 +30,7 @@ from kvctl_node.ownership.ring.partition_map import Row
 from kvctl_node.ports import Instant, Position
 from kvctl_node.protocol.client_messages import ClientScan, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaRefused, ReplicaScan, ReplicaScanReply
-from kvctl_node.replication.replica.key_range import (
-    PAGE_KEYS_MAX,
-    Entry,
-    read_range,
-    unproven_until,
-)
+from kvctl_node.replication.replica.key_range import PAGE_KEYS_MAX, THE_END, read_range
 from kvctl_node.requests.request import (
     CoordinatingNode,
     Origin,
@@ -60,20 +53,18 @@ class ScanCoordinator(RequestCoordinator):
         super().__init__(here, origin, request.deadline_ms, now)
         self._request = request
         self._limit = max(1, min(request.limit, PAGE_KEYS_MAX))
-        self._pages: dict[str, tuple[Sequence[Entry], Position | None]] = {}
+        self._pages: dict[str, ReplicaScanReply] = {}
         self._waiting: set[str] = set()
-        self._unproven: dict[str, frozenset[int]] = {}
-        """Node → partitions of which it may lack something."""
 
     def start(self, now: Instant) -> None:
         here, request = self.here, self._request
         if not 0 <= request.partition < here.ring.map.partitions:
             self.fail(FailureKind.INVALID, f"there is no partition {request.partition}.")
             return
-        start = Position(request.partition, request.key)
         message = ReplicaScan(
             self.id,
-            *start,
+            request.partition,
+            request.key,
             request.prefix,
             self._limit,
             self.deadline_ms,
@@ -84,7 +75,7 @@ class ScanCoordinator(RequestCoordinator):
                 self._waiting.add(node)
                 here.outbox.send(node, message)
         try:
-            self._pages[here.name] = self._own_page(start)
+            self._pages[here.name] = read_range(here.replica, message)
         except CorruptRecordError as error:
             here.outbox.record("scan_incomplete", reason=error.message)
         self._consider()
@@ -92,27 +83,12 @@ class ScanCoordinator(RequestCoordinator):
     def unfinished(self) -> list[Unfinished]:
         return [(self._request, self.origin)]
 
-    def _own_page(self, start: Position) -> tuple[Sequence[Entry], Position | None]:
-        here, request = self.here, self._request
-        page = read_range(
-            here.replica,
-            start,
-            here.ring.map.partitions,
-            request.prefix,
-            self._limit,
-            conflicts_only=request.conflicts_only,
-        )
-        self._unproven[here.name] = frozenset(unproven_until(here.replica, page[1]))
-        return page
-
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
         if isinstance(message, ReplicaRefused):
             self.on_link_lost(sender, now)
         elif isinstance(message, ReplicaScanReply) and sender in self._waiting:
             self._waiting.remove(sender)
-            after = Position(message.next_partition, message.next_key)
-            self._pages[sender] = (message.entries, after if after.partition >= 0 else None)
-            self._unproven[sender] = frozenset(message.unproven)
+            self._pages[sender] = message
             self._consider()
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
@@ -138,21 +114,12 @@ class ScanCoordinator(RequestCoordinator):
             return
         entries, horizon = self._merged_page(horizon)
         self.done = True
-        self.answer(
-            ScanDone(
-                self.origin.request_id,
-                tuple(entries),
-                -1 if horizon is None else horizon.partition,
-                b"" if horizon is None else horizon.key,
-            )
-        )
+        self.answer(ScanDone(self.origin.request_id, tuple(entries), *(horizon or THE_END)))
 
     @property
     def _stays_near(self) -> bool:
         """Whether its own data center is enough."""
-        here, wanted = self.here, self._request.r
-        level = wanted if wanted < 0 else Level.QUORUM if wanted else here.quorum.level
-        return level != Level.QUORUM
+        return self.here.quorum.level_of(self._request.r) != Level.QUORUM
 
     def _asked(self, row: Row) -> Row:
         return self.here.ring.near(row) if self._stays_near else row
@@ -165,11 +132,12 @@ class ScanCoordinator(RequestCoordinator):
 
     def _horizon(self) -> Position | None:
         """As far as every answer is complete; None for the end of the circle."""
-        ends = [after for _, after in self._pages.values() if after is not None]
-        return min(ends) if ends else None
+        ends = [Position(page.next_partition, page.next_key) for page in self._pages.values()]
+        return min((end for end in ends if end != THE_END), default=None)
 
     def _partition_without_quorum(self, horizon: Position | None) -> int | None:
-        owners, needed, unproven = self.here.ring.map.owners, self._r(), self._unproven
+        owners, needed = self.here.ring.map.owners, self._r()
+        unproven = {node: frozenset(page.unproven) for node, page in self._pages.items()}
         doubtful = frozenset[int]().union(*unproven.values())
         last = len(owners) - 1 if horizon is None else horizon.partition
         enough: set[tuple[str, ...]] = set()
@@ -189,8 +157,8 @@ class ScanCoordinator(RequestCoordinator):
     ) -> tuple[list[tuple[bytes, bytes]], Position | None]:
         """At most `limit` merged keys before the horizon, and where the next page starts."""
         copies: dict[Position, set[_Copy]] = {}
-        for entries, _ in self._pages.values():
-            for partition, key, content, recent in entries:
+        for answer in self._pages.values():
+            for partition, key, content, recent in answer.entries:
                 place = Position(partition, key)
                 if horizon is None or place < horizon:
                     copies.setdefault(place, set()).add((content, recent))

@@ -162,6 +162,12 @@ class QuorumDefaults:
             mode = self.config.mode
             self.set(QuorumConfig(placement.n, placement.r, placement.w, mode))
 
+    def level_of(self, wanted: int) -> int:
+        """The level of a request with this R or W, which may be a level itself, or 0."""
+        if wanted > 0:
+            return int(Level.QUORUM)
+        return wanted or self.level
+
     def mode_of(self, requested: int) -> QuorumMode:
         """The mode of a request: its own, else the default."""
         return QuorumMode(requested) if requested else self.mode

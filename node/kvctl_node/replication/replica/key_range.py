@@ -4,40 +4,41 @@ from __future__ import annotations
 
 from kvctl_node.ownership.ring.key_hash import partition_of
 from kvctl_node.ports import Position
+from kvctl_node.protocol.peer_messages import ReplicaScan, ReplicaScanReply
 from kvctl_node.replication.replica.copies import Replica
 
 PAGE_KEYS_MAX = 512
 PAGE_BYTES_MAX = 1024 * 1024
 CONFLICTS_SORTED_MAX = 20_000
 """With more keys in conflict, a page of all keys is cheaper than to sort these for each page."""
+THE_END = Position(-1, b"")
+"""Where a scan goes on, as messages say it, after its last page."""
 
 Entry = tuple[int, bytes, bytes, bytes]
 """(partition, key, encoded object, its recent requests, encoded)."""
 
 
-def read_range(
-    replica: Replica,
-    start: Position,
-    partitions: int,
-    prefix: bytes,
-    limit: int,
-    *,
-    conflicts_only: bool = False,
-) -> tuple[list[Entry], Position | None]:
-    """What this node holds from `start` on that begins with `prefix`, and where to go on.
+def read_range(replica: Replica, scan: ReplicaScan) -> ReplicaScanReply:
+    """What this node holds from the scan's place on that begins with its prefix.
 
-    `partitions`: how many the ring has. A page may be empty and yet not the end. With
-    `conflicts_only` it may leave out keys whose copy has no siblings.
-    Raises `CorruptRecordError`.
+    A page may be empty and yet not the end. With `conflicts_only` it may leave out keys whose copy
+    has no siblings. Raises `CorruptRecordError`.
     """
-    if conflicts_only and len(replica.conflicted) <= CONFLICTS_SORTED_MAX:
-        return _read_conflicts(replica, start, partitions, prefix, limit)
+    is_listed = scan.conflicts_only and len(replica.conflicted) <= CONFLICTS_SORTED_MAX
+    read = _read_conflicts if is_listed else _read_all
+    start, limit = Position(scan.partition, scan.key), min(scan.limit, PAGE_KEYS_MAX)
+    entries, after = read(replica, start, scan.prefix, limit)
+    in_doubt = sorted(replica.partitions_in_doubt())
+    unproven = tuple(one for one in in_doubt if after is None or one <= after.partition)
+    return ReplicaScanReply(scan.id, tuple(entries), *(after or THE_END), unproven)
+
+
+def _read_all(
+    replica: Replica, start: Position, prefix: bytes, limit: int
+) -> tuple[list[Entry], Position | None]:
+    """A page, and where to go on."""
     page = replica.storage.scan(
-        start,
-        partitions,
-        prefix=prefix,
-        limit=min(limit, PAGE_KEYS_MAX),
-        bytes_max=PAGE_BYTES_MAX,
+        start, replica.merkle.partitions, prefix=prefix, limit=limit, bytes_max=PAGE_BYTES_MAX
     )
     found = [
         (partition, key, record.content, record.recent) for partition, key, record in page.entries
@@ -46,14 +47,14 @@ def read_range(
 
 
 def _read_conflicts(
-    replica: Replica, start: Position, partitions: int, prefix: bytes, limit: int
+    replica: Replica, start: Position, prefix: bytes, limit: int
 ) -> tuple[list[Entry], Position | None]:
     """The same of the keys that are known to have siblings: no other record is read."""
     places = sorted(
         place
         for key in replica.conflicted
         if key.startswith(prefix)
-        and (place := Position(partition_of(key, partitions), key)) >= start
+        and (place := Position(partition_of(key, replica.merkle.partitions), key)) >= start
     )
     found: list[Entry] = []
     total_bytes = 0
@@ -65,9 +66,3 @@ def _read_conflicts(
             found.append((*place, record.content, record.recent))
             total_bytes += len(record.content) + len(record.recent)
     return found, None
-
-
-def unproven_until(replica: Replica, after: Position | None) -> tuple[int, ...]:
-    """The partitions up to that place of which this node may lack something."""
-    unproven = sorted(replica.partitions_in_doubt())
-    return tuple(one for one in unproven if after is None or one <= after.partition)

@@ -15,7 +15,7 @@ from kvctl_node.errors import CorruptRecordError, FailureKind
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ownership.ring.key_hash import PlacedKeys
 from kvctl_node.ownership.topology.in_force import RingInForce
-from kvctl_node.ports import Instant, Position, Record
+from kvctl_node.ports import Instant, Record
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.peer_messages import (
     ObjectPut,
@@ -30,13 +30,12 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaRefused,
     ReplicaSame,
     ReplicaScan,
-    ReplicaScanReply,
     ReplicaState,
 )
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.copies import Replica
-from kvctl_node.replication.replica.key_range import read_range, unproven_until
+from kvctl_node.replication.replica.key_range import read_range
 from kvctl_node.replication.replica.new_copies import apply_new, may_be_held
 
 Testimony = tuple[ReplicaState, bytes, bytes]
@@ -264,22 +263,10 @@ class ReplicaService:
 
     def on_replica_scan(self, sender: str, message: ReplicaScan, now: Instant) -> None:
         """Answer with a page of what is here."""
-        start = Position(message.partition, message.key)
         try:
-            entries, after = read_range(
-                self._replica,
-                start,
-                self._ring.map.partitions,
-                message.prefix,
-                message.limit,
-                conflicts_only=message.conflicts_only,
-            )
+            self._outbox.send(sender, read_range(self._replica, message))
         except CorruptRecordError:
             self.refuse(sender, message.id, FailureKind.UNAVAILABLE, "has damaged records")
-            return
-        end = Position(-1, b"") if after is None else after
-        unproven = unproven_until(self._replica, after)
-        self._outbox.send(sender, ReplicaScanReply(message.id, tuple(entries), *end, unproven))
 
 
 def testimony_of(record: Record | None, *, counts: bool) -> Testimony:

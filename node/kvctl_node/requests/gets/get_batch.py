@@ -15,7 +15,7 @@ from kvctl_node.requests.checks import RequestChecks
 from kvctl_node.requests.gets.get_coordinator import GetCoordinator
 from kvctl_node.requests.in_flight import RequestsInFlight
 from kvctl_node.requests.request import CoordinatingNode, Origin
-from kvctl_node.requests.request_batch import Grouping, RequestBatch, least_deadline_ms, level_of
+from kvctl_node.requests.request_batch import Grouping, RequestBatch, least_deadline_ms, named_level
 from kvctl_node.requests.slots import SlotChooser
 
 OVERHEAD_BYTES = 32
@@ -84,7 +84,7 @@ class GetBatching(NamedTuple):
         """
         here, table, reason_against = self.here, self.table, self.checks.refusal
         read, partition_of = here.storage.get, here.ring.map.partition_of
-        level = level_of(requests[0].r)
+        level = named_level(requests[0].r)
         usual_r = (level,) if level else here.quorum.usual_r
         least_ms = least_deadline_ms(here, now)
         grouping: Grouping[ClientGet, Record] = Grouping(here, self.slots, level=level, reads=True)

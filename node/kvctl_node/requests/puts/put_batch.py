@@ -29,7 +29,7 @@ from kvctl_node.requests.request_batch import (
     Grouping,
     RequestBatch,
     least_deadline_ms,
-    level_of,
+    named_level,
 )
 from kvctl_node.requests.slots import SlotChooser
 
@@ -160,7 +160,7 @@ class PutBatching(NamedTuple):
         here, reason_against = self.here, self.checks.refusal
         if not here.storage.accepts_writes():
             return [], list(requests)
-        level = level_of(requests[0].w)
+        level = named_level(requests[0].w)
         usual_w = (level,) if level else here.quorum.usual_w
         least_ms = least_deadline_ms(here, now)
         # Overwrites come first: to store the others may put a copy in doubt.
