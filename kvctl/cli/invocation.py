@@ -122,13 +122,16 @@ class Invocation:
     def connect(self, at: At = EVERYWHERE, *, r: int | None = None, w: int | None = None) -> Client:
         """A client of the cluster; a context manager.
 
-        `r` and `w`: those of its requests. Raises `InvalidRequestError` if there is a level, too.
+        `r` and `w`: those of its requests. Raises `InvalidRequestError` if they are above N, or
+        if there is a level, too.
         """
         at.refuse_with(r, w)
         self._works_on_cluster = True
-        return kvctl.connect(
+        client = kvctl.connect(
             self.options.cluster, timeout_s=self.request_timeout_s, dc=at.dc, level=at.level
         )
+        client.check_replicas(r=r, w=w)
+        return client
 
     def cluster(self, *, may_be_new: bool = False) -> Cluster:
         """The cluster that the command means, with all that can be done to it.

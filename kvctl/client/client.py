@@ -179,7 +179,7 @@ class Client:
         """
         if limit is not None and limit < 0:
             raise InvalidRequestError(f"a limit cannot be negative: {limit}.")
-        self._builder.replicas("r", r)  # refused now, not with the first key
+        self.check_replicas(r=r)  # refused now, not with the first key
         pages = self._pages(
             partial(
                 self._builder.page,
@@ -221,6 +221,11 @@ class Client:
             collect=collect,
             on_done=on_done,
         )
+
+    def check_replicas(self, *, r: int | None = None, w: int | None = None) -> None:
+        """Raises `InvalidRequestError` now if requests with this `r` or `w` would."""
+        self._builder.replicas("r", r)
+        self._builder.replicas("w", w)
 
     @property
     def usual_in_flight(self) -> int:

@@ -15,7 +15,7 @@ from kvctl_node.causality.siblings import (
     encode_object,
     put_version,
 )
-from kvctl_node.errors import StoreError, TooLargeError
+from kvctl_node.errors import InvalidRequestError, StoreError, TooLargeError
 from kvctl_node.protocol.client_messages import PutDone
 
 CLUSTER_ID = "c" * 32
@@ -33,6 +33,7 @@ def stored(*values: bytes | None, actor: str = "n1#1") -> StoredObject:
 
 VALUE_BYTES_MAX = 1024 * 1024
 SIBLINGS_MAX = 4
+REPLICAS = 3
 
 
 class FakeClient:
@@ -57,6 +58,10 @@ class FakeClient:
 
     def __exit__(self, *exception: object) -> None:
         return None
+
+    def check_replicas(self, *, r: int | None, w: int | None) -> None:
+        if max(r or 0, w or 0) > REPLICAS:
+            raise InvalidRequestError(f"that is more than N={REPLICAS}.")
 
     def get(self, key: str | bytes, **options: Any) -> GetResult:
         text = self._record("get", key, options)

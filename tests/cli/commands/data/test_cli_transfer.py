@@ -218,6 +218,11 @@ def test_a_dump_can_be_sorted_to_be_compared(
     assert [line["key"] for line in kvctl("dump", "--sort").lines] == ["a", "b"]
 
 
+def test_a_w_above_n_is_a_usage_error_before_any_record(kvctl: Command, store: FakeClient) -> None:
+    assert kvctl("load", "-w", "9", stdin=records("k")).code == 2
+    assert not store.calls
+
+
 def test_a_file_that_cannot_be_read_is_a_usage_error(kvctl: Command) -> None:
     assert kvctl("load", "absent.jsonl").code == 2
 
