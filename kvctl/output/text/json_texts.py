@@ -37,6 +37,9 @@ PIECE_BYTES = 16 * 1024 * 1024
 Text = tuple[int, bytes | None]
 """The number of the line where it begins, and its bytes unless there are too many."""
 
+UNCLOSED = b"["
+"""The text that stands for an array whose end never came."""
+
 _BETWEEN = re.compile(rb"(?:[\s,\]}\x1e]|\xef\xbb\xbf|\[(?=\s*(?:[{\]]|\Z)))*")
 """What may stand between two objects: also the mark of JSON text sequences, which `jq --seq`
 writes, and what is left of a damaged one."""
@@ -49,10 +52,11 @@ _OPENS_LIST = {b"[": 1, b"]": -1}
 _whole = msgspec.json.Decoder(msgspec.Raw)
 
 
-def json_texts(stream: IO[bytes], *, bytes_max: int) -> Iterator[Text]:
+def json_texts(stream: IO[bytes], *, bytes_max: int, whole: bool = False) -> Iterator[Text]:
     """Every object, and every line that belongs to none; None for what is longer than `bytes_max`.
 
-    An object that lacks little to be JSON is given as such (`mended_json`). Raises
+    An object that lacks little to be JSON is given as such (`mended_json`). If the stream has to be
+    `whole` and ends between the objects of an array, the last text is `UNCLOSED`. Raises
     `ForeignEncodingError` if it is no text, and `UnicodeDecodeError` if it is damaged UTF-16 or
     UTF-32.
     """
@@ -66,6 +70,8 @@ def json_texts(stream: IO[bytes], *, bytes_max: int) -> Iterator[Text]:
             yield from held.texts()
         number += piece.count(b"\n")
     yield from held.texts(is_end=True)
+    if whole and held.arrays:
+        yield held.first_array_line, UNCLOSED
 
 
 def _pieces(stream: IO[bytes], bytes_max: int) -> Iterator[bytes]:
@@ -102,6 +108,8 @@ class _Held:
         self._open = self._open_lists = 0
         self._end_if_damaged = 0
         """The first line in it that began as it did, and was taken for an item of a list."""
+        self.arrays = self.first_array_line = 0
+        """How many arrays are open around the objects, and where the outermost begins."""
 
     @property
     def is_empty(self) -> bool:
@@ -121,7 +129,7 @@ class _Held:
         """All that is complete by now; at the end of the stream, everything."""
         while True:
             if not self._scanned:
-                self._drop(_between(self._bytes))
+                self._drop_between()
             if not self._bytes:
                 return
             size = len(self._bytes)
@@ -133,10 +141,21 @@ class _Held:
                 return
             line, text = self._line, bytes(self._bytes[:end])
             self._drop(end)
+            if not text.rstrip().endswith(b"}"):
+                self.arrays = 0  # the closing bracket may be in it, and it is told anyway
             if len(text.rstrip(b"\r\n")) > self._bytes_max:
                 yield line, None
             else:
                 yield line, text if _is_whole(text) else mended_json(text)
+
+    def _drop_between(self) -> None:
+        """Go on to the next object, or whatever it is."""
+        match = _BETWEEN.match(self._bytes)
+        between = match[0] if match else b""
+        if not self.arrays:
+            self.first_array_line = self._line + between.partition(b"[")[0].count(b"\n")
+        self.arrays = max(0, self.arrays + between.count(b"[") - between.count(b"]"))
+        self._drop(len(between))
 
     def _drop(self, end: int) -> None:
         """Something else begins there."""
@@ -163,9 +182,3 @@ class _Held:
             if not self._open:
                 return self._scanned
         return 0
-
-
-def _between(text: bytearray) -> int:
-    """Where the next object begins, or whatever it is."""
-    match = _BETWEEN.match(text)
-    return match.end() if match else 0

@@ -24,7 +24,7 @@ from typing import IO, TYPE_CHECKING, Any, Literal, NamedTuple
 import msgspec
 
 from kvctl.output.text.escaping import command, quoted
-from kvctl.output.text.json_texts import Text, json_texts
+from kvctl.output.text.json_texts import UNCLOSED, Text, json_texts
 from kvctl_node.causality.restored_object import KeptObject
 from kvctl_node.config.documents import UNREADABLE, ForeignEncodingError, why_unreadable
 from kvctl_node.errors import InvalidRequestError
@@ -159,6 +159,11 @@ def _record_in(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
             fields = msgspec.json.decode(line, type=dict[str, msgspec.Raw]).keys()
             ignored.update(fields - _PRINTED_ONLY - {*_RecordLine.__struct_fields__})
     except UNREADABLE as error:
+        if line == UNCLOSED:
+            raise InvalidRequestError(
+                "the array that begins here has no closing ]: records may be missing.",
+                hint="see whether the file was cut off; loading the whole one again is safe.",
+            ) from error
         reason = why_unreadable(error, line)
         mends = [mend for part, mend in _MENDS.items() if part in reason and line[:1] == b"{"]
         raise InvalidRequestError(
@@ -212,7 +217,7 @@ def read_lines(stream: IO[bytes], file: str = "-") -> Iterator[Text]:
     given, is for the command that mends it.
     """
     try:
-        for number, text in json_texts(stream, bytes_max=LINE_BYTES_MAX):
+        for number, text in json_texts(stream, bytes_max=LINE_BYTES_MAX, whole=True):
             # One sentence for a whole table, instead of one for each of its lines.
             if number == 1 and text is not None and _HEADING.match(text):
                 way = _from_table(text.decode(errors="replace"), file)

@@ -223,6 +223,24 @@ def test_a_w_above_n_is_a_usage_error_before_any_record(kvctl: Command, store: F
     assert not store.calls
 
 
+@pytest.mark.parametrize(
+    ("text", "told"),
+    [
+        ("[R,\nR", "line 1: the array that begins here has no closing ]"),
+        ("[R]\n[\nR,\nR,\n", "line 2: the array that begins here has no closing ]"),
+        ("[R,\n[R]", "line 1: the array that begins here has no closing ]"),
+        ('[R,R,\n{"key":"k', "line 2: this is not a record"),
+        ("[R,R,\n7]", "line 2: this is not a record"),
+    ],
+)
+def test_of_an_array_that_is_cut_off_the_records_are_stored_and_that_is_said_once(
+    kvctl: Command, store: FakeClient, text: str, told: str
+) -> None:
+    outcome = kvctl("load", stdin=text.encode().replace(b"R", records("k").strip()))
+    assert outcome.code == 1 and outcome.stderr.startswith(told)
+    assert "1 refused" in outcome.stderr and len(store.of("put")) == text.count("R")
+
+
 def test_a_file_that_cannot_be_read_is_a_usage_error(kvctl: Command) -> None:
     assert kvctl("load", "absent.jsonl").code == 2
 
