@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from kvctl.cli.parameters import Between, Known, Seconds
 from kvctl.cluster_directory import cluster_names, open_cluster
+from kvctl_node.config import NODES_MAX
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 # ------------------------------------------------------------------ words that are known
@@ -52,6 +53,7 @@ Mode = Literal["sloppy", "strict"]
 """Who may count toward R and W."""
 Level = Literal["local", "quorum", "each"]
 """In which data centers a request needs a quorum."""
+NODE_COUNT = Between(1, NODES_MAX)
 
 Key = Annotated[bytes, "KEY", "The key: UTF-8 text, 1 KiB at most."]
 Prefix = Annotated[bytes, "PREFIX", "Only keys that begin so (default: all)."]

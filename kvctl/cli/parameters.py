@@ -32,6 +32,7 @@ empty word is refused, except where an empty text means something.
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable, Iterable, Sequence
 from enum import EnumType
 from math import inf, nan
@@ -74,7 +75,8 @@ _READERS: dict[Any, Callable[[str, str], Any]] = {
 
 
 class Between(NamedTuple):
-    """The numbers that are taken."""
+    """The numbers that are taken. A whole one beyond 64 bits, which no node could be told, means
+    the largest that fits: nothing is ever counted so far."""
 
     least: float = -inf
     most: float = inf
@@ -147,7 +149,7 @@ class Parameter:
         except ValueError:
             number = nan
         if least <= number <= most:
-            return number
+            return min(number, sys.maxsize) if kind is int and least > -inf else number
         a_number = "a whole number" if kind is int else "a number"
         if least > -inf:
             a_number += f" from {least:g} {'on' if most == inf else f'to {most:g}'}"

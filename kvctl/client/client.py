@@ -14,6 +14,7 @@ first socket with its first request.
 
 from __future__ import annotations
 
+import sys
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -194,7 +195,7 @@ class Client:
         found = (
             self._conflicts(pages, r, via) if conflicts_only else self._entries(pages, keys_only)
         )
-        return islice(found, limit)
+        return islice(found, limit and min(limit, sys.maxsize))
 
     def batch(
         self,

@@ -70,6 +70,12 @@ def test_what_cannot_be_meant_is_refused(kind: Any, word: str) -> None:
         Parameter("x", Annotated[kind, "x", Between(1, 10)], None).read([word])
 
 
+def test_a_count_beyond_64_bits_means_the_largest_that_fits_and_a_seed_stays() -> None:
+    huge = [str(10**30)]
+    assert Parameter("limit", Annotated[int, "x", Between(1)], None).read(huge) == 2**63 - 1
+    assert Parameter("seed", Annotated[int, "x"], None).read(huge) == 10**30
+
+
 @given(st.integers(min_value=1, max_value=86_400 * 30))
 def test_a_formatted_duration_parses_to_itself(seconds: int) -> None:
     assert parse_duration(format_duration(seconds), option="-") == pytest.approx(seconds)

@@ -121,6 +121,7 @@ def test_a_scan_pages_through_everything_under_a_prefix(cluster: ScriptedCluster
     seen = {entry.text: entry.value for entry in client.scan("a")}
     assert seen == {f"a{n}": str(n).encode() for n in range(1200) if n != 7}
     assert len(list(client.scan("a", limit=10))) == 10
+    assert len(list(client.scan("a", limit=10**30))) == len(seen)
     assert list(client.scan("a", limit=0)) == []
     assert all(entry.found and not entry.siblings for entry in client.scan(keys_only=True))
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Annotated
 
 from kvctl.cli.invocation import Invocation, command
-from kvctl.cli.options import known_settings
+from kvctl.cli.options import NODE_COUNT, known_settings
 from kvctl.cli.parameters import Between, Names
 from kvctl.cluster.settings.config_changes import CHANGEABLE
 from kvctl.errors import ExitCode
@@ -34,7 +34,7 @@ from kvctl_node.errors import InvalidRequestError
 
 STDIN = "-"
 RUNS = 300
-Seed = Annotated[int, "Of all chance in it.", Between(0)]
+Seed = Annotated[int, "Of all chance in it."]
 _MESSAGES: Columns = {
     "FROM": "sender",
     "TO": "receiver",
@@ -59,7 +59,7 @@ def open_lab(
     run: Invocation,
     file: Annotated[str, "FILE", "A run to go on with: a file, or an example."] = "",
     *,
-    nodes: Annotated[int, "-n", "--nodes", "How many nodes.", Between(1)] = 3,
+    nodes: Annotated[int, "-n", "--nodes", "How many nodes.", NODE_COUNT] = 3,
     seed: Seed = 0,
     script: Annotated[str, "FILE", "Take its steps and tell what they do; - is a pipe."] = "",
 ) -> None:

@@ -10,8 +10,8 @@ from typing import Annotated
 from msgspec import Struct
 
 from kvctl.cli.invocation import Invocation, command
-from kvctl.cli.options import known_centers, known_nodes
-from kvctl.cli.parameters import Between, Names
+from kvctl.cli.options import NODE_COUNT, known_centers, known_nodes
+from kvctl.cli.parameters import Names
 from kvctl.cluster.members.giving_up import Cost
 from kvctl.cluster.members.members import MOVE_TIMEOUT_S, Members
 from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing, reweighing
@@ -100,7 +100,7 @@ def add(
     run: Invocation,
     names: Annotated[Names, "NAME", "Its name (default: the next free)."] = (),
     *,
-    count: Annotated[int, "K", "How many.", Between(1)] = 1,
+    count: Annotated[int, "K", "How many.", NODE_COUNT] = 1,
     capacity: Capacity = 1.0,
     zone: Annotated[str, "Z", "The failure domain of all of them."] = "",
     dc: Annotated[str, "DC", "Their data center, where there are several.", known_centers] = "",

@@ -14,7 +14,7 @@ from kvctl.cli.commands.experiment.fault_words import in_force_note
 from kvctl.cli.commands.manage.nodes import tells_what_runs
 from kvctl.cli.failures import shown_hint
 from kvctl.cli.invocation import Invocation, command
-from kvctl.cli.options import Level, Mode, refuse_together
+from kvctl.cli.options import NODE_COUNT, Level, Mode, refuse_together
 from kvctl.cli.parameters import Between, Parameter, Seconds
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.gateway.settings import GatewaySettings, read_settings
@@ -33,8 +33,8 @@ from kvctl_node.config.config_file import load_config
 class Wish(Struct, frozen=True):
     """What the cluster is to be like; what is left out stays as it is."""
 
-    nodes: Annotated[int | None, "-n", "--nodes", "How many nodes (default: 5).", Between(1)] = None
-    dc: Annotated[dict[str, int], "DC=K,...", "Data centers, and their nodes.", Between(1)] = {}
+    nodes: Annotated[int | None, "-n", "--nodes", "How many nodes (default: 5).", NODE_COUNT] = None
+    dc: Annotated[dict[str, int], "DC=K,...", "Data centers, and their nodes.", NODE_COUNT] = {}
     replicas: Annotated[str, "N", "N, copies of each key (default: 3); of centers a=3,b=2."] = ""
     r: Annotated[int | None, "-r", "R, answers to wait for (default: most).", Between(1)] = None
     w: Annotated[int | None, "-w", "W, replicas to wait for (default: most).", Between(1)] = None
