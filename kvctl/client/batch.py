@@ -25,10 +25,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from numbers import Real
 from typing import TYPE_CHECKING, TypeVar
 
 from kvctl.client.request import Pending, PendingGet, PendingPage, PendingPut, Place
-from kvctl.client.request_builder import RequestBuilder
+from kvctl.client.request_builder import RequestBuilder, wrong_type
 from kvctl.client.request_loop import RequestLoop
 from kvctl_node.errors import InvalidRequestError
 
@@ -66,6 +67,8 @@ class Batch:
         collect: bool = False,
         on_done: Callable[[Pending], None] | None = None,
     ) -> None:
+        if not isinstance(in_flight, int | Real):
+            raise wrong_type(in_flight, "in_flight is a number")
         if not 1 <= in_flight <= IN_FLIGHT_MAX:
             raise InvalidRequestError(
                 f"a batch can have from 1 to {IN_FLIGHT_MAX} requests in flight, not {in_flight}."

@@ -20,14 +20,14 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import ParamSpec, TypeVar
+from typing import ParamSpec, SupportsIndex, TypeVar
 
 from kvctl.client.batch import Batch, usual_in_flight
 from kvctl.client.cluster_map import ClusterMap, map_from_description
 from kvctl.client.node_sockets import NodeSockets
 from kvctl.client.ownership import tell_of_fork
 from kvctl.client.request import Page, Pending, PendingPage, Place
-from kvctl.client.request_builder import RequestBuilder, as_bytes
+from kvctl.client.request_builder import RequestBuilder, as_bytes, wrong_type
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult, KeyOnly, PutResult
 from kvctl.cluster_directory import open_cluster
@@ -178,6 +178,8 @@ class Client:
         keys returned. `conflicts_only` keeps keys with several versions, as far as some replica
         holds them together already, and reads no others. Raises as `get`, at any page.
         """
+        if not isinstance(limit, SupportsIndex | None):
+            raise wrong_type(limit, "a limit is a whole number")
         if limit is not None and limit < 0:
             raise InvalidRequestError(f"a limit cannot be negative: {limit}.")
         self.check_replicas(r=r)  # refused now, not with the first key
@@ -308,7 +310,9 @@ class Client:
         self._loop.catch_up(waits=True)
         pending = build(*arguments, **options)
         connections = self._loop.router.connections
-        if pending.via is not None and pending.via not in connections:
+        if pending.via is not None and str(pending.via) not in connections:
+            if not isinstance(pending.via, str):
+                raise wrong_type(pending.via, "via is the name of a node")
             self._loop.renew_map()  # it may have joined since
             pending.restart_clock()
             if pending.via not in connections:

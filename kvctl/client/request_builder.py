@@ -11,6 +11,7 @@ travels. Everything wrong raises `InvalidRequestError` or its kin: definitely no
 from __future__ import annotations
 
 from collections.abc import Sequence
+from numbers import Real
 from random import SystemRandom
 from typing import TYPE_CHECKING, TypeVar
 
@@ -240,8 +241,8 @@ class RequestBuilder:
             limit=limit,
             deadline_ms=int(self._clock.wall_s() * 1000) + self._usual_get[2],
             r=self.replicas("r", r),
-            keys_only=keys_only,
-            conflicts_only=conflicts_only,
+            keys_only=bool(keys_only),
+            conflicts_only=bool(conflicts_only),
         )
         return self.question(PendingPage, request, via)
 
@@ -323,7 +324,9 @@ class RequestBuilder:
         return int(count)
 
     def token(self, key: bytes, context: str) -> bytes:
-        """What travels of a context. Raises `WrongContextError`."""
+        """What travels of a context. Raises `InvalidRequestError` or `WrongContextError`."""
+        if not isinstance(context, str):
+            raise wrong_type(context, "a context is text", "it is `.context` of a get or a put.")
         token = token_from_text(context)
         decode_token(token, cluster_id=self._cluster_id, key=key)
         return token
@@ -349,6 +352,8 @@ def check_key(key: bytes, bytes_max: int) -> None:
 
 def check_timeout(timeout_s: float) -> float:
     """Raises `InvalidRequestError` unless the timeout is more than a millisecond and finite."""
+    if not isinstance(timeout_s, float | Real):
+        raise wrong_type(timeout_s, "a timeout is a number of seconds")
     if not 0.001 <= timeout_s <= 86_400:
         raise InvalidRequestError(
             f"a timeout must be from 1 millisecond to a day, not {timeout_s} seconds."
@@ -364,13 +369,18 @@ def _number_of(kind: type[QuorumMode] | type[Level], text: str) -> int:
         raise InvalidRequestError(error.message) from error
 
 
+def wrong_type(given: object, rule: str, hint: str = "") -> InvalidRequestError:
+    """The error for an argument that is not what the rule says."""
+    return InvalidRequestError(f"{rule}, not {type(given).__name__}.", hint=hint)
+
+
 def as_bytes(given: object, what: str) -> bytes:
     """Text as UTF-8, or a copy of bytes that may change. Raises `InvalidRequestError` for all else:
     a node could not read it, nor the requests that share its frame."""
     if not isinstance(given, str):
         if isinstance(given, bytes | bytearray | memoryview):
             return bytes(given)
-        raise InvalidRequestError(f"{what} is bytes or text, not {type(given).__name__}.")
+        raise wrong_type(given, f"{what} is bytes or text")
     try:
         return given.encode("utf-8")
     except UnicodeEncodeError as error:

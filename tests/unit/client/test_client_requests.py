@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -87,6 +88,24 @@ def test_other_contradictions_are_refused(cluster: ScriptedCluster) -> None:
         client.get("k", timeout_s=0)
 
 
+@pytest.mark.parametrize(
+    ("ask", "told"),
+    [
+        (lambda client: client.put("k", "v", context=b"AXLs"), "a context is text, not bytes"),
+        (lambda client: client.delete("k", context=5), "a context is text, not int"),
+        (lambda client: client.get("k", timeout_s="5s"), "a number of seconds, not str"),
+        (lambda client: client.get("k", via=["n1"]), "the name of a node, not list"),
+        (lambda client: client.scan(limit=2.0), "a limit is a whole number, not float"),
+        (lambda client: client.batch("8"), "in_flight is a number, not str"),
+    ],
+)
+def test_an_option_of_a_wrong_type_is_named(
+    cluster: ScriptedCluster, ask: Callable[[Client], object], told: str
+) -> None:
+    with pytest.raises(InvalidRequestError, match=told):
+        ask(cluster.client())
+
+
 def test_a_client_learns_of_nodes_that_joined_and_of_the_n_that_they_allow(
     cluster: ScriptedCluster,
 ) -> None:
@@ -123,7 +142,7 @@ def test_a_scan_pages_through_everything_under_a_prefix(cluster: ScriptedCluster
     assert len(list(client.scan("a", limit=10))) == 10
     assert len(list(client.scan("a", limit=10**30))) == len(seen)
     assert list(client.scan("a", limit=0)) == []
-    assert all(entry.found and not entry.siblings for entry in client.scan(keys_only=True))
+    assert all(entry.found and not entry.siblings for entry in client.scan(keys_only=1))
 
 
 def test_a_scan_for_conflicts_yields_only_keys_with_several_versions(
