@@ -37,6 +37,7 @@ from kvctl.cluster.observe.facts import ClusterStatus, UpReport
 from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.observe.status import observe
 from kvctl.cluster.processes.node_processes import GRACE_S
+from kvctl.cluster.processes.other_versions import refuse_strangers
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from kvctl.cluster.replicas.records import backups
 from kvctl.cluster.replicas.replicas import Replicas
@@ -285,7 +286,9 @@ class Cluster:
                 return single_nodes.restart_nodes(
                     held, nodes, timeout_s=self.timeout_s if wait else None
                 )
-        names = self._state.chosen(nodes)
+        state = self._state
+        names = state.chosen(nodes)
+        refuse_strangers(state.processes())  # they could not say whether they agree
         for name in names:
             self.wait("converged", timeout_s=self.timeout_s)
             self.restart(name)

@@ -68,7 +68,8 @@ def refuse_strangers(processes: Mapping[str, ProcessIdentity]) -> None:
         raise ClusterUnreachableError(
             f"{still_run({name: others[name] for name in strangers})}, and {VERSION} cannot talk "
             "to them.",
-            hint=f"kvctl restart --all starts all nodes with {VERSION}; nothing stored is lost.",
+            hint=f"kvctl restart --all starts all nodes at once with {VERSION}; nothing stored is "
+            "lost.",
         )
 
 

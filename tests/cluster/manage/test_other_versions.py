@@ -69,6 +69,9 @@ def test_beside_nodes_of_another_protocol_none_is_started_alone(
             change("n1")
     with pytest.raises(ClusterUnreachableError, match=refused):
         two_nodes.up()
+    monkeypatch.setattr(two_nodes, "wait", lambda *_, **__: pytest.fail("they cannot answer"))
+    with pytest.raises(ClusterUnreachableError, match=refused):
+        two_nodes.restart(rolling=True)
     assert two_nodes.running_pids() == before
     two_nodes.restart()
     assert two_nodes.up().warnings == ()
