@@ -364,8 +364,6 @@ def _member_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnos
             answers = nodes.told(CHANGES, running_among(processes))
     except StoreError:
         return  # a key is gone, or they are of another version: found already
-    if any(one.voting for one in answers.values()):
-        return  # the next map may name them
     for name in dispensable(held.config.names, answers):
         yield Diagnosis(
             "no_member",

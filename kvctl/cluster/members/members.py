@@ -25,7 +25,7 @@ from kvctl.cluster.members.new_disks import admit_new_disks, await_new_disks
 from kvctl.cluster.members.settling import resume_change, settle
 from kvctl.cluster.members.wanted import WantedChange
 from kvctl.cluster.observe.ask_nodes import looks
-from kvctl.cluster.observe.changes import changes_document, newest_of
+from kvctl.cluster.observe.changes import are_voting, changes_document, newest_of
 from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.processes.spawn import see_members_through
 from kvctl.cluster_directory import ClusterDirectory
@@ -169,7 +169,8 @@ class Members:
             for _ in looks(timeout_s, every_s=LOOK_INTERVAL_S):
                 answers = nodes.told(CHANGES)
                 newest = newest_of(answers)
-                if newest is not None and not any(one.pending for one in answers.values()):
+                moves = are_voting(answers) or any(one.pending for one in answers.values())
+                if newest is not None and not moves:
                     with self._held() as held:
                         settle(held)
                         if newest.members.keys() >= set(held.config.names):

@@ -3,7 +3,8 @@
 N follows the number of members in a small cluster, and the configuration follows the nodes.
 
 A removed node keeps running until enough others use the map without it. Before that, it may be the
-only node that knows the decision.
+only node that knows the decision. A server that is to join stays while the nodes vote: they may
+yet take it in, and would then wait for it.
 
 A member that left has handed over all its data, so its directory is deleted. A member that was
 declared lost may have the only copy of something, so its directory is set aside.
@@ -21,7 +22,7 @@ from kvctl.cluster.autoscale.state import forget_added
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.lifecycle.single_nodes import stop_nodes
 from kvctl.cluster.observe.ask_nodes import Snapshots
-from kvctl.cluster.observe.changes import newest_of
+from kvctl.cluster.observe.changes import are_voting, newest_of
 from kvctl.cluster.observe.node_commands import ANSWER_TIMEOUT_S, NodeCommands
 from kvctl.cluster.processes.spawn import see_members_through
 from kvctl.cluster.settings.config_changes import with_capacities, with_quorum
@@ -50,8 +51,11 @@ def resume_change(held: HeldState) -> None:
     """
     settle(held)
     with NodeCommands(held.directory, held.config) as nodes:
-        newest = newest_of(nodes.told(CHANGES))
-    if newest is not None and (newest.pending or newest.members.keys() != set(held.config.names)):
+        answers = nodes.told(CHANGES)
+    newest = newest_of(answers)
+    if newest is None:
+        return
+    if newest.pending or are_voting(answers) or newest.members.keys() != set(held.config.names):
         see_members_through(held.directory)
 
 
@@ -80,10 +84,10 @@ def dispensable(names: tuple[str, ...], answers: Mapping[str, ChangesAnswer]) ->
         return
     left = newest.members.keys() - newest.lost
     know = [name for name in left if name in answers and answers[name].epoch == newest.epoch]
-    is_known = 2 * len(know) > len(left)
+    is_final = 2 * len(know) > len(left) and not are_voting(answers)
     for name in names:
         may_stop = name in answers and answers[name].may_stop
-        if name not in newest.members and (is_known or may_stop):
+        if name not in newest.members and (is_final or may_stop):
             yield name
 
 

@@ -23,6 +23,12 @@ def newest_of(answers: Mapping[str, ChangesAnswer]) -> ChangesAnswer | None:
     return max(answers.values(), key=lambda answer: answer.epoch, default=None)
 
 
+def are_voting(answers: Mapping[str, ChangesAnswer]) -> bool:
+    """Whether a map after the newest one is asked for, and not decided yet."""
+    epoch = max((one.epoch for one in answers.values()), default=0)
+    return any(one.voting and one.epoch == epoch for one in answers.values())
+
+
 def changes_document(answers: Mapping[str, ChangesAnswer], names: Sequence[str]) -> ChangesDocument:
     """What `kvctl node changes` prints. `answers`: what nodes say, at least one; `names`: all."""
     newest = newest_of(answers)

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from unittest import mock
 
 import pytest
-from msgspec.structs import replace
 
 import kvctl
 from kvctl.cluster.disk.held_state import HeldState, hold
@@ -18,7 +16,6 @@ from kvctl.cluster.members.wanted import joining, leaving
 from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.settings.up_options import UpOptions
 from kvctl_node.errors import UnavailableError
-from kvctl_node.protocol.admin_messages import CHANGES
 from tests.cluster.quick_timing import quick
 
 
@@ -88,14 +85,9 @@ def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() 
 
 
 def test_the_doctor_takes_away_a_server_that_a_killed_command_had_started() -> None:
-    """But not while the nodes vote: they may still take it in."""
     with kvctl.Cluster(config=quick(UpOptions(nodes=1))) as cluster:
         with hold(cluster.directory, Caller()) as held:
             start_new_servers(held, joining(cluster.config).joining, timeout_s=30)
-        with NodeCommands(cluster.directory, cluster.config) as nodes:
-            voting = {name: replace(one, voting=True) for name, one in nodes.told(CHANGES).items()}
-        with mock.patch.object(NodeCommands, "told", return_value=voting):
-            assert not [one for one in Home(cluster.home).doctor(fix=True) if one.fixed]
         found = [one for one in Home(cluster.home).doctor(fix=True) if one.fixed]
         assert [(one.kind, one.subject) for one in found] == [("no_member", "n2")]
         assert cluster.nodes == ("n1",)

@@ -128,6 +128,27 @@ def test_who_left_is_kept_until_most_members_know() -> None:
     assert list(dispensable(NAMES, it_may)) == ["n4"]
 
 
+def test_who_is_no_member_is_kept_while_the_nodes_vote_on_the_next_map() -> None:
+    """That map may name it. The vote of a node that is behind is about a map that is decided."""
+    most = {name: answer(name, epoch=5) for name in ("n1", "n2")}
+    voting = most | {"n3": answer("n3", epoch=5, voting=True)}
+    assert list(dispensable(NAMES, voting)) == []
+    assert list(dispensable(NAMES, most | {"n3": answer("n3", epoch=4, voting=True)})) == ["n4"]
+    left = answer("n3", epoch=5, removed=True, may_stop=True)
+    assert list(dispensable(NAMES, voting | {"n4": left})) == ["n4"]
+
+
+def test_a_change_is_not_through_while_the_nodes_vote_on_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Else nobody would end the node that is to leave."""
+    nodes = Mock(told=lambda _: {"n1": answer("n1", voting=True)})
+    monkeypatch.setattr(Members, "_nodes", lambda _: nullcontext(nodes))
+    monkeypatch.setattr(Members, "_held", lambda _: pytest.fail("it is too early to tidy up"))
+    with pytest.raises(WaitTimeoutError):
+        Members(Mock(), Caller()).see_through(timeout_s=0.0)
+
+
 def test_members_that_were_given_up_need_not_know_who_left() -> None:
     assert list(dispensable(NAMES, {"n1": answer("n1", lost=("n2", "n3"))})) == ["n4"]
 
