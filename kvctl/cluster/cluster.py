@@ -157,12 +157,13 @@ class Cluster:
 
     def up(self, options: UpOptions | None = None, *, wait: bool = True) -> UpReport:
         """Make the cluster if there is none, start or resume what does not run, and wait until
-        every node serves and sees every other (not with `wait=False`).
+        every node serves and sees every other (not with `wait=False`). Without `options` it is made
+        as this object was told.
 
         Idempotent. Raises `ContradictionError` naming an option that contradicts the cluster,
         `ConfigError`, `NodeStartError`, `WaitTimeoutError`.
         """
-        wanted = options or UpOptions()
+        wanted = options or (UpOptions() if self.directory.exists() else self._options)
         return bring_up(
             self.directory, wanted, self._caller, timeout_s=self.timeout_s if wait else None
         )
@@ -195,7 +196,12 @@ class Cluster:
 
     def reset(self) -> None:
         """Make it as new: no fault, no hint held back, every node up, the first quorum, and no key.
-        Members that came or went stay so. Raises `WaitTimeoutError`, and what `up` raises."""
+        Members that came or went stay so, unless it was deleted since `start_all`: then it is made
+        again. Raises `WaitTimeoutError`, and what `up` raises."""
+        if self._first_quorum is not None and self._home is None:
+            self.start_all()
+        elif self._first_quorum is not None and not self.directory.exists():
+            self.up()
         self.heal()
         quorum = self._first_quorum or self.config.quorum
         if self.config.quorum != quorum:

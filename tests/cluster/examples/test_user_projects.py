@@ -115,6 +115,11 @@ class TestOfAClass:
 
 def test_that_finds_nothing_of_the_class(kvctl_proc):
     assert not keys(kvctl_proc)
+
+@pytest.mark.parametrize("end", ["down", "remove", "down"])
+def test_that_ends_it(kvctl_proc, end):
+    assert len(kvctl_proc.nodes) == 3 and not keys(kvctl_proc)
+    getattr(kvctl_proc, end)()
 """
 CALLS_ITS_OWN_ALIKE = """
 from kvctl.pytest_plugin import factories
