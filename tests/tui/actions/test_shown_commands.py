@@ -103,6 +103,7 @@ def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str 
     [
         ("kill @b", "kill n2 n4"),
         ("kill --all", "kill @a @b"),
+        ("restart --all", "stop @a @b"),
         ("partition @a @b", "partition n1,n3,n5 n2,n4"),
         ("isolate @b", "partition n2,n4"),
         ("link n1>@b --drop", "link n1>n2 n1>n4 --drop"),

@@ -101,7 +101,7 @@ def _on_nodes(name: str, view: ClusterView, node: str, *more: str) -> Action:
             processes=dict.fromkeys(changed, process),
         )
 
-    taken = frozenset[str]() if process is ProcessWord.RUNNING else frozenset(nodes)
+    taken = frozenset(() if name in ("start", "resume") else nodes)  # a restart, for a moment
     return Action(command_words(name, nodes), perform, taken)
 
 
