@@ -35,6 +35,7 @@ from kvctl.cluster.lifecycle.single_nodes import resume_nodes, stop_nodes
 from kvctl.cluster.members.settling import dispensable, resume_change
 from kvctl.cluster.observe.facts import DoctorFinding
 from kvctl.cluster.observe.node_commands import NodeCommands
+from kvctl.cluster.observe.status import without_writes
 from kvctl.cluster.processes.node_processes import (
     FoundNode,
     ProcessIdentity,
@@ -183,6 +184,7 @@ def _cluster_diagnoses(
         yield from _process_diagnoses(held, processes)
         yield from _overdue_diagnoses(held, processes)
         yield from _port_diagnoses(held, processes)
+        yield from _write_diagnoses(held)
         yield from _member_diagnoses(held, processes)
 
 
@@ -372,6 +374,14 @@ def _member_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnos
             "end it, and take it out of the cluster.",
             partial(resume_change, held),
         )
+
+
+def _write_diagnoses(held: HeldState) -> Iterator[Diagnosis]:
+    """Nodes that are up, and refuse writes."""
+    name = held.config.name
+    for node, sentence in sorted(without_writes(held.ask_running()).items()):
+        advice = f"free some disk space, and writes resume; kvctl -c {name} status says more."
+        yield Diagnosis("no_writes", node, sentence, advice)
 
 
 def _port_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:

@@ -19,6 +19,7 @@ from kvctl.cluster.lifecycle import deferral, single_nodes
 from kvctl.cluster.lifecycle.beside import WORDS_BESIDE, missing_beside, start_beside
 from kvctl.cluster.members.settling import resume_change
 from kvctl.cluster.observe.facts import UpReport
+from kvctl.cluster.observe.status import without_writes
 from kvctl.cluster.processes.node_processes import kill_processes
 from kvctl.cluster.processes.other_versions import other_releases, still_run
 from kvctl.cluster.processes.strays import clear_place, end_unclaimed
@@ -66,13 +67,7 @@ def bring_up(
             created=is_new,
             started=tuple(one for one in held.config.names if one in started or one in resumed),
             announcements=announcements + moved + rebuilding,
-            warnings=tuple(
-                f"{name} takes no writes: its disk is full, or it cannot flush."
-                for name, one in said.items()
-                if one.state == "read-only"
-            )
-            + tuple(troubles)
-            + ((outdated,) if others else ()),
+            warnings=(*without_writes(said).values(), *troubles, *([outdated] if others else [])),
             nodes=held.config.names,
             quorum=held.config.quorum,
             config=held.config,

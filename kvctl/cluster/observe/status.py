@@ -42,9 +42,9 @@ from kvctl_node.protocol.status import NodeSnapshot
 _TROUBLES = {
     "corrupt": "some of its records are damaged and are not served",
     "rebuilding": "parts of it are being rebuilt from its peers, and count in no read meanwhile",
-    "read-only": "it refuses writes: its disk is full or it cannot flush",
 }
 """What a node that serves may say is wrong with it (`kvctl_node.core.operators.status`)."""
+_NO_WRITES = "it refuses writes: its disk is full or it cannot flush"
 
 
 def locate(
@@ -125,6 +125,15 @@ def observe(
     )
 
 
+def without_writes(snapshots: Snapshots) -> dict[str, str]:
+    """Each node that refuses writes → a sentence that says so."""
+    return {
+        name: f"{name} takes no writes: its disk is full, or it cannot flush."
+        for name, one in snapshots.items()
+        if not one.accepts_writes
+    }
+
+
 def _state_word(
     directory: ClusterDirectory,
     name: str,
@@ -147,8 +156,8 @@ def _state_word(
         return UNRESPONSIVE, "the process is there and does not answer"
     if snapshot.state in (JOINING, LEAVING):
         return snapshot.state, ""
-    troubles = [_TROUBLES.get(snapshot.state, "")]
-    if troubles[0]:
+    troubles = [_TROUBLES.get(snapshot.state, ""), "" if snapshot.accepts_writes else _NO_WRITES]
+    if any(troubles):
         troubles += _details(snapshot)
     return UP, "; ".join(filter(None, (*troubles, _clock_trouble(snapshot))))
 

@@ -14,6 +14,7 @@ import zmq
 
 from kvctl.client import Client
 from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.home import Home
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.errors import OverloadedError
 from kvctl_node.protocol.status import TransportSnapshot
@@ -152,6 +153,8 @@ def test_a_reserve_that_the_disk_does_not_have_refuses_writes_definitely() -> No
         assert not client.get("k").found
         assert "refuses writes" in cluster.status().node("n1").reason
         assert "n1 takes no writes: its disk is full" in cluster.up().warnings[0]
+        findings = {one.kind: one.subject for one in Home(cluster.home).doctor()}
+        assert findings["no_writes"] == "n1"
 
 
 # ---------------------------------------------------------------------- streams of the command line

@@ -192,8 +192,8 @@ def doctor(run: Invocation, *, fix: Annotated[bool, "Mend what can be."] = False
     """Find what is left over or damaged, and mend it with --fix.
 
     Looks at all clusters: processes nobody remembers, records of processes long gone, unreadable
-    configurations, loose permissions. Exits with 1 while something is wrong. Injected faults are
-    named, and are nothing wrong.
+    configurations, loose permissions, nodes that refuse writes. Exits with 1 while something is
+    wrong. Injected faults are named, and are nothing wrong.
 
     Examples:
       kvctl doctor            what is wrong, and what --fix would do

@@ -32,7 +32,8 @@ def status(
 
     States: up, unresponsive (process there, no answer), paused, stopped, dead, joining, leaving.
     KEYS is how many a node holds, as owner or as stand-in. Injected faults in force are named below
-    the table; they make no node less up.
+    the table; they make no node less up. Nor does a full disk: it is named, too, and kvctl doctor
+    exits with 1 for it.
 
     Examples:
       kvctl status                                    a table

@@ -15,6 +15,7 @@ import msgspec
 import pytest
 
 from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.disk.run_state import ClusterRun, DeferredAction, NodeRun, Registry
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes import strays
@@ -37,9 +38,10 @@ EARLIER = "2" * 32
 
 
 @pytest.fixture
-def spawn(tmp_path: Path) -> Iterator[Spawn]:
+def spawn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Spawn]:
     """Starts processes with a node's command line; killed at the end, for they may be paused."""
     (tmp_path / "kvctl_node.py").write_text("import sys; print(flush=True); sys.stdin.read()")
+    monkeypatch.setattr(HeldState, "ask_running", lambda *_: {})  # they would never answer
 
     def start(
         directory: ClusterDirectory, cluster_id: str = "", name: str = "n1", cwd: Path = tmp_path

@@ -17,7 +17,15 @@ from kvctl_node.protocol.status import NodeSnapshot
     ("snapshot", "reason"),
     [
         (NodeSnapshot(), ""),
-        (NodeSnapshot(state="read-only"), "it refuses writes: its disk is full or it cannot flush"),
+        (
+            NodeSnapshot(state="read-only", accepts_writes=False),
+            "it refuses writes: its disk is full or it cannot flush",
+        ),
+        (
+            NodeSnapshot(state="corrupt", accepts_writes=False),
+            "some of its records are damaged and are not served; "
+            "it refuses writes: its disk is full or it cannot flush",
+        ),
         (
             NodeSnapshot(state="corrupt", quarantine_kept="there are no other owners"),
             "some of its records are damaged and are not served; "
