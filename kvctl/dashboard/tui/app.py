@@ -108,7 +108,6 @@ class KvctlApp(ActingApp):
         """Show another page, and this node there."""
         self.action_show_page(page)
         self.page.show_node(node)
-        self.paint()
 
     def action_open(self) -> None:
         """Show what is under the cursor in full, and what can be done with it."""
@@ -161,9 +160,7 @@ class KvctlApp(ActingApp):
         """Clear the filter, undo the last step on this page, or show the page before."""
         if self.text_filter:
             self._set_filter("")
-        elif self.page.step_back():
-            self.paint()
-        elif self._pages_before:
+        elif not self.page.step_back() and self._pages_before:
             self._show_page(self._pages_before.pop())
 
     def action_walk(self) -> None:

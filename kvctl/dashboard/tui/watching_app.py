@@ -3,8 +3,9 @@
     feed ─▶ observe ─▶ view ─▶ (timer) ─▶ scene ─▶ the page shown
 
 Observations change the view at once and draw nothing. A timer paints the page shown, but only if
-the scene or the page changed. Freezing keeps the picture, while the view goes on. Data for a single
-page is looked up in a thread while that page is shown, so the screen never waits for a node.
+the scene or the page changed; and it is painted after every action. Freezing keeps the picture,
+while the view goes on. Data for a single page is looked up in a thread while that page is shown, so
+the screen never waits for a node.
 
 The first picture needs the overview and the lines above and below it. All else is loaded when that
 picture is shown: the other pages with their modules, and the prompt. That takes longer than the
@@ -199,9 +200,12 @@ class WatchingApp(App[None]):
         default_namespace: DOMNode | None = None,
         namespaces: Mapping[str, DOMNode] | None = None,
     ) -> bool:
-        """Run an action when everything is loaded that it may need."""
+        """Run an action when everything is loaded that it may need, and show what it changed."""
         await self.load_rest()
-        return await super().run_action(action, default_namespace, namespaces)
+        is_handled = await super().run_action(action, default_namespace, namespaces)
+        self.page.revision += 1
+        self.call_later(self.paint)  # once for keys that came in a row
+        return is_handled
 
     def on_mount(self) -> None:
         """Begin to watch and to paint."""
@@ -302,19 +306,16 @@ class WatchingApp(App[None]):
         else:
             self.frozen = self.view if self.frozen is None else None
             self._waiting = 0
-            self.paint()
 
     def action_seek(self, steps: int) -> None:
         """Jump in a replay, by steps of five seconds."""
         if self._replay is not None:
             self._replay.seek(self._replay.position_ms + steps * SEEK_MS)
-            self.paint()
 
     def action_speed(self, steps: int) -> None:
         """Play a replay faster or slower."""
         if self._replay is not None:
             change_speed(self._replay, steps)
-            self.paint()
 
     # ------------------------------------------------------------ looking things up
 

@@ -183,29 +183,24 @@ class ConflictsPage(Page):
         if conflict is not None:
             last = len(conflict.versions) - 1
             self._chosen = min(max(0, self._place(conflict) + by), last)
-            self.revision += 1
 
     # ------------------------------------------------------------ marking
 
     def action_mark(self) -> None:
         """Mark or unmark the key under the cursor, and go to the next one."""
         if self.conflict is not None:
-            self._mark(self._marked ^ {self.conflict.key})
+            self._marked ^= {self.conflict.key}
             self.table.action_move(1)
 
     def action_mark_all(self) -> None:
         """Mark all listed keys; if all are marked, unmark them."""
         listed = frozenset(row.key for row in self.table.rows)
-        self._mark(self._marked - listed if listed <= self._marked else self._marked | listed)
-
-    def _mark(self, keys: frozenset[str]) -> None:
-        self._marked = keys
-        self.revision += 1
+        self._marked = self._marked - listed if listed <= self._marked else self._marked | listed
 
     def step_back(self) -> bool:
         """Remove all marks."""
         had_marks = bool(self._marked)
-        self._mark(frozenset())
+        self._marked = frozenset()
         return had_marks
 
     def _settle(self, make: Callable[[KeyConflict], Action | None], why_not: str) -> None:

@@ -91,7 +91,6 @@ class LogsPage(Page):
 
     def show_node(self, name: str) -> None:
         self._chosen = name
-        self.revision += 1
 
     def menu(self, scene: Scene) -> Menu | None:
         """The whole line."""
@@ -105,12 +104,10 @@ class LogsPage(Page):
         choices = ("", *self._names)
         place = choices.index(self._chosen) if self._chosen in choices else 0
         self._chosen = choices[(place + by) % len(choices)]
-        self.revision += 1
 
     def action_choose_severity(self) -> None:
         """Raise the minimum severity; after the highest one, show everything."""
         self._at_least = (self._at_least + 1) % len(_AT_LEAST)
-        self.revision += 1
 
     # ------------------------------------------------------------ showing
 

@@ -211,7 +211,6 @@ class MerklePage(Page):
 
     def _go(self, place: TreePosition) -> None:
         self._place = place
-        self.revision += 1
         self.host.look_now()
 
     def lookup(self, view: ClusterView) -> Lookup | None:

@@ -2,8 +2,8 @@
 
 To add one: subclass `Page`, compose widgets, paint them from a `Scene`, and give it a key in
 `kvctl.dashboard.tui.pages`. `paint` is called a few times per second while the page is shown, and
-only if something changed (raise `revision` for changes outside the view). It passes rows and
-pictures to widgets that redraw only the differences. Code that needs no screen belongs in
+only if the view changed or somebody did something. It passes rows and pictures to widgets that
+redraw only the differences. Code that needs no screen belongs in
 `kvctl.dashboard.view`.
 
 A page asks the application for actions on the cluster (`host`), and looks up data that no other
@@ -86,7 +86,8 @@ class Page(Container):
     def __init__(self) -> None:
         super().__init__(id=f"page-{self.NAME}")
         self.revision = 0
-        """A page increments it to be painted although the view did not change."""
+        """Raised to have it painted although the view did not change: by the application after
+        every action, and by the page for what comes otherwise, such as an answer."""
 
     @property
     def host(self) -> Host:

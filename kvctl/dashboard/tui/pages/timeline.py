@@ -177,7 +177,6 @@ class TimelinePage(Page):
     def action_fold(self) -> None:
         """Show all events one by one, or fold related ones and hide routine ones."""
         self._is_folded = not self._is_folded
-        self.revision += 1
 
     def action_export(self) -> None:
         """Write the events shown into three new files in the working directory."""
