@@ -71,9 +71,6 @@ class ConflictsPage(Page):
         self._chosen_key = ""
         self._keys: dict[str, KeyConflict] = {}
         self._marked: frozenset[str] = frozenset()
-        self._counts: tuple[int, ...] | None = None
-        """The nodes' counts of conflicts at the last scan; None: scan at once."""
-        self._looked_ms = 0
         self._drafts: dict[str, str] = {}
         """Key → the edited text that was refused, while the key has siblings."""
         self._edited: tuple[Action, str, str] | None = None
@@ -90,19 +87,18 @@ class ConflictsPage(Page):
     def lookup(self, view: ClusterView) -> Lookup | None:
         """Scan when the nodes' counts of conflicts change, and regularly."""
         counts = tuple(node.said.conflicts for node in view.nodes.values())
-        if counts == self._counts and view.at_ms < self._looked_ms + AGAIN_AFTER_MS:
+        if not self.is_due(counts, view.at_ms, AGAIN_AFTER_MS):
             return None
-        self._counts, self._looked_ms = counts, view.at_ms
         return lambda reader: reader.conflicts()
 
     def forget(self) -> None:
         """Scan at once."""
-        self._counts = None
+        self.look_again()
         self._drafts.clear()
 
     def action_look(self) -> None:
         """Scan as soon as possible."""
-        self._counts = None
+        self.look_again()
         self.host.look_now()
 
     @property
@@ -211,7 +207,7 @@ class ConflictsPage(Page):
         if left_out := len(chosen) - len(parts):
             self.say(f"{counted(left_out, 'key is', 'keys are')} left out: {why_not}")
         if parts:
-            self._counts = None
+            self.look_again()
             self.host.do(settling.settle_each(parts))
 
     # ------------------------------------------------------------ settling
@@ -222,7 +218,7 @@ class ConflictsPage(Page):
         if conflict is None:
             self.say("no key is selected.")
             return None
-        self._counts = None
+        self.look_again()
         return conflict
 
     def action_take(self) -> None:

@@ -168,9 +168,6 @@ class MerklePage(Page):
         super().__init__()
         self._place: TreePosition | None = None
         self._seen: LevelSeen | None = None
-        self._looked: tuple[object, ...] = ()
-        """The position of the last lookup, and the signs of change at that time."""
-        self._looked_ms = 0
 
     def compose(self) -> ComposeResult:
         yield panel("pairs of nodes", SortedTable(id="pairs"))
@@ -219,10 +216,9 @@ class MerklePage(Page):
         if place is None:
             return None
         keys = [view.nodes[name].said.keys for name in place.pair if name in view.nodes]
-        suggests = (place, *keys, latest_comparison(view, place.pair))
-        if suggests == self._looked and view.at_ms < self._looked_ms + AGAIN_AFTER_MS:
+        signs = (place, *keys, latest_comparison(view, place.pair))
+        if not self.is_due(signs, view.at_ms, AGAIN_AFTER_MS):
             return None
-        self._looked, self._looked_ms = suggests, view.at_ms
         return lambda reader: with_leaf(reader.merkle_level(place), reader.merkle_level)
 
     def take(self, answer: object) -> None:
@@ -234,7 +230,7 @@ class MerklePage(Page):
 
     def forget(self) -> None:
         self._place = self._seen = None
-        self._looked = ()
+        self.look_again()
 
     def explanations(self, scene: Scene) -> Iterator[Explanation | None]:
         """How this pair finds what differs."""

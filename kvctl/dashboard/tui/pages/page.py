@@ -88,6 +88,8 @@ class Page(Container):
         self.revision = 0
         """Raised to have it painted although the view did not change: by the application after
         every action, and by the page for what comes otherwise, such as an answer."""
+        self._looked: tuple[object, int] = (None, 0)
+        """The signs of change at the last lookup, and its time."""
 
     @property
     def host(self) -> Host:
@@ -101,6 +103,19 @@ class Page(Container):
     def lookup(self, view: ClusterView) -> Lookup | None:
         """The next lookup, or None. Called about once per second while the page is shown."""
         return None
+
+    def is_due(self, signs: object, at_ms: int, again_after_ms: int) -> bool:
+        """Whether to repeat a costly lookup: if these signs of a change are others than at the last
+        one, and regularly. True counts as a lookup."""
+        before, looked_ms = self._looked
+        if signs == before and at_ms < looked_ms + again_after_ms:
+            return False
+        self._looked = (signs, at_ms)
+        return True
+
+    def look_again(self) -> None:
+        """Make the next lookup due, whatever the signs are."""
+        self._looked = (None, 0)
 
     def take(self, answer: object) -> None:
         """Receive the answer of the last `lookup`. Observations are already in the view."""
