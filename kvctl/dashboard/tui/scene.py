@@ -10,7 +10,7 @@ from kvctl.dashboard.view.feeds.feed import FeedKind, is_stale
 from kvctl.dashboard.view.picture.condition import conditions_of, phis_of, unproven_copies
 from kvctl.dashboard.view.picture.state import ClusterView, Condition
 from kvctl.dashboard.view.questions.moves import Moves, moves_in
-from kvctl.dashboard.view.questions.quorum_outlook import Service, health_of_ranges, outlook_of
+from kvctl.dashboard.view.questions.quorum_outlook import Service, outlook_of, served_by
 from kvctl.output.documents.faults import ClusterOutlook
 
 
@@ -73,7 +73,8 @@ class Scene:
         if outlook is None:
             return (Service.FULL,) * view.ring.partitions
         sides = tuple(frozenset(side.nodes) for side in outlook.sides)
-        return health_of_ranges(view.ring, view.quorum, sides, unproven_copies(view))
+        served = served_by(view.ring, view.quorum, sides, unproven_copies(view))
+        return tuple(one.health for one in served)
 
     def matches(self, *texts: str) -> bool:
         """Whether any of the texts matches the filter."""

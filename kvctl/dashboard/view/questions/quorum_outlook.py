@@ -126,7 +126,7 @@ def served_by(
 ) -> tuple[Served, ...]:
     """How every partition is served to clients that reach all of these sides: as the best one does.
 
-    Cached, as what follows from it: it is asked several times a second, and rarely changes.
+    Cached, as is the outlook: it is asked several times a second, and rarely changes.
     """
     known: dict[tuple[frozenset[str], frozenset[str]], Served] = {}
     served = []
@@ -141,14 +141,6 @@ def served_by(
             )
         served.append(known[owners, lacking])
     return tuple(served)
-
-
-@lru_cache(maxsize=8)
-def health_of_ranges(
-    ring: PartitionMap, quorum: QuorumConfig, sides: Sides, unproven: Unproven
-) -> tuple[Service, ...]:
-    """The same in one word for each partition."""
-    return tuple(one.health for one in served_by(ring, quorum, sides, unproven))
 
 
 def side_outlook(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import lru_cache
 from itertools import groupby
 
 from rich.text import Text
@@ -29,23 +28,15 @@ def chart_lines(
     if each < 2:
         return []
     steps = steps_of(history, scene.now_ms, width - SCALE_WIDTH)
-    return list(_drawn(tuple(steps), each))
-
-
-@lru_cache(maxsize=4)
-def _drawn(steps: tuple[Step, ...], each: int) -> tuple[Text, ...]:
-    """Two charts, each so many lines high. In quiet times the next one is the same."""
     rates, slowest = [one.rate for one in steps], [one.slowest_ms for one in steps]
     highest = max((one or 0.0 for one in rates), default=0.0)
     longest = max((one or 0.0 for one in slowest), default=0.0)
     lines = _chart(steps, rates, each, f"{highest:.{int(0 < highest < 10)}f}/s")
     lines += [Text(), *_chart(steps, slowest, each, milliseconds_text(longest))]
-    return (*lines, *_time_axis(steps))
+    return [*lines, *_time_axis(steps)]
 
 
-def _chart(
-    steps: tuple[Step, ...], values: list[float | None], height: int, top: str
-) -> list[Text]:
+def _chart(steps: list[Step], values: list[float | None], height: int, top: str) -> list[Text]:
     lines = []
     for row, drawn in enumerate(drawn_columns(values, height)):
         scale = top if row == 0 else "0" if row == height - 1 else ""
@@ -58,7 +49,7 @@ def _chart(
     return lines
 
 
-def _time_axis(steps: tuple[Step, ...]) -> list[Text]:
+def _time_axis(steps: list[Step]) -> list[Text]:
     """A line that is marked where the cluster was disturbed, and the times at its ends."""
     axis = Text(" " * SCALE_WIDTH)
     for is_disturbed, run in groupby(one.is_disturbed for one in steps):
