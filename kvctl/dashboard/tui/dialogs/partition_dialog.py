@@ -23,7 +23,6 @@ from textual.binding import Binding, BindingType
 from textual.containers import Vertical, VerticalScroll
 from textual.events import Click
 from textual.geometry import Region
-from textual.message import Message
 from textual.reactive import reactive
 from textual.widget import Widget
 
@@ -63,12 +62,6 @@ class PlanPane(Widget, can_focus=True):
     ]
     plan = reactive(whole(()), layout=True)
     row, column = reactive(0), reactive(IN_GROUPS)
-
-    class Planned(Message):
-        """The plan is another one."""
-
-    def watch_plan(self) -> None:
-        self.post_message(self.Planned())
 
     @property
     def node(self) -> str:
@@ -203,6 +196,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
 
     def on_mount(self) -> None:
         self.pane.focus()
+        self.watch(self.pane, "plan", self.renew)
 
     def action_preset(self, name: str) -> None:
         """Use a preset, for the node under the cursor."""
@@ -216,9 +210,6 @@ class PartitionDialog(Dialog[Sequence[str]]):
             self.notify("no link is cut: choose groups, or single links")
 
     # ------------------------------------------------------------ preview
-
-    def on_plan_pane_planned(self) -> None:
-        self.renew()
 
     def renew(self) -> None:
         """Compute the effects of the plan on the cluster in its current state."""
