@@ -17,10 +17,9 @@ from collections.abc import Sequence
 from random import SystemRandom
 from typing import Any
 
-import msgspec
+from msgspec.structs import replace
 
-from kvctl.client.client import DEFAULT_TIMEOUT_S, Client
-from kvctl.cluster_directory import choose_cluster
+from kvctl.client.client import Client
 from kvctl.experiments.bench.histogram import LatencyHistogram
 from kvctl.experiments.bench.worker import WorkerOrder, measure_together
 from kvctl.experiments.bench.workload import (
@@ -74,42 +73,22 @@ class BenchReport(BenchDocument, kw_only=True):
 
 
 def run_bench(
-    cluster: str | None,
-    options: WorkloadOptions,
-    *,
-    clients: int = 1,
-    yardstick: bool = False,
-    keep: bool = False,
-    timeout_s: float = DEFAULT_TIMEOUT_S,
-    target: str = "",
-    dc: str | None = None,
-    level: str | None = None,
-    r: int | None = None,
-    w: int | None = None,
+    order: WorkerOrder, *, clients: int = 1, yardstick: bool = False, keep: bool = False
 ) -> BenchReport:
-    """Measure a running cluster for `options.seconds`, plus warm-up and preloading.
+    """Measure a running store for the seconds of the options, plus warm-up and preloading.
 
     `clients`: processes (a single one runs in this process); `yardstick`: measure a bare echo
     before and after, while the cluster is idle, and take the mean: a machine's speed drifts. The
-    keys are deleted at the end, unless `keep`, or it was interrupted. `target`: the URL of another
-    store (`kvctl.experiments.check.targets.url`) that gets the same load instead. `dc` and `level`
-    are those of `kvctl.connect`; `r` and `w` are for the other store, if its clients choose.
+    keys are deleted at the end, unless `keep`, or it was interrupted.
 
     Raises `InvalidRequestError` on options that cannot be, what a client raises when the cluster
     cannot be reached, and `KvctlError` when a process fails.
     """
-    warm_up_s = min(WARM_UP_S_MAX, options.seconds * WARM_UP_SHARE)
-    run = SystemRandom().getrandbits(32)
-    options = msgspec.structs.replace(options, warm_up_s=warm_up_s, run=run)
-    name = "" if target else choose_cluster(cluster)
     allow_open_files(_FILES + _FILES_PER_CLIENT * clients, f"this benchmark ({clients} clients)")
-    order = WorkerOrder(name, timeout_s, 1, options, target, dc, level, r, w)
     with order.connect() as client:
-        if not options.in_flight:
-            share = max(1, min(client.usual_in_flight // clients, options.keys // 2))
-            options = msgspec.structs.replace(options, in_flight=share)
-            order = msgspec.structs.replace(order, options=options)
+        options = _completed(order.options, client.usual_in_flight // clients)
         options.validate()
+        order = replace(order, options=options)
         client.describe()  # fails here if the cluster cannot be reached
         echo = _echo(client, order) if yardstick else None
         measurements = _measure(client, order, clients)
@@ -128,6 +107,16 @@ def run_bench(
         return report
 
 
+def _completed(options: WorkloadOptions, share: int) -> WorkloadOptions:
+    """With what is chosen for each run. `share`: a client's part of the usual batch."""
+    return replace(
+        options,
+        in_flight=options.in_flight or max(1, min(share, options.keys // 2)),
+        warm_up_s=min(WARM_UP_S_MAX, options.seconds * WARM_UP_SHARE),
+        run=SystemRandom().getrandbits(32),
+    )
+
+
 def _echo(client: Client, order: WorkerOrder) -> Yardstick:
     if not order.target:
         await_quiet(client)
@@ -141,7 +130,7 @@ def _measure(client: Client, order: WorkerOrder, clients: int) -> list[Measureme
         alone.preload()
         return [alone.run()]
     numbers = range(1, clients + 1)
-    return measure_together([msgspec.structs.replace(order, number=number) for number in numbers])
+    return measure_together([replace(order, number=number) for number in numbers])
 
 
 def sum_up(options: WorkloadOptions, measurements: Sequence[Measurement]) -> BenchReport:

@@ -18,7 +18,7 @@ from typing import cast
 
 import msgspec
 
-from kvctl.client.client import Client, connect
+from kvctl.client.client import DEFAULT_TIMEOUT_S, Client, connect
 from kvctl.errors import KvctlError
 from kvctl.experiments.bench.workload import Measurement, WorkloadClient, WorkloadOptions
 from kvctl.experiments.check.targets.store_client import StoreClient, connect_to
@@ -32,18 +32,19 @@ GO = "go"
 class WorkerOrder(msgspec.Struct, frozen=True):
     """All that a worker has to know."""
 
-    cluster: str
-    timeout_s: float
-    number: int
     options: WorkloadOptions
+    cluster: str = ""
     target: str = ""
-    """The URL of another store; "" for the cluster."""
+    """The URL of another store (`kvctl.experiments.check.targets.url`), instead of a cluster."""
+    timeout_s: float = DEFAULT_TIMEOUT_S
     dc: str | None = None
     """The data center that the client is in."""
     level: str | None = None
     r: int | None = None
     w: int | None = None
     """R and W are for another store: a cluster has its own."""
+    number: int = 1
+    """Tells the clients of a run apart."""
 
     def connect(self) -> Client:
         """A client of the cluster, or of the store at the URL. Raises what either raises."""

@@ -11,6 +11,7 @@ import pytest
 
 from kvctl.check import Guarantee, Result
 from kvctl.experiments.bench.bench import run_bench
+from kvctl.experiments.bench.worker import WorkerOrder
 from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.experiments.check.run.checked_run import run_check
 from kvctl.experiments.check.run.fault_schedule import FaultKind
@@ -163,6 +164,6 @@ def test_a_check_shows_what_the_last_writer_costs(
 
 def test_it_is_measured_and_left_as_it_was(url: str) -> None:
     options = WorkloadOptions(workload="mixed", seconds=0.5, in_flight=16, keys=50)
-    report = run_bench(None, options, target=url, r=1, w=1)
+    report = run_bench(WorkerOrder(options, target=url, r=1, w=1))
     assert report.ops > 0
     assert (report.errors, report.removed) == (0, 50)

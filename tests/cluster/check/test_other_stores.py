@@ -12,6 +12,7 @@ import redis
 
 from kvctl.check import Guarantee, Result
 from kvctl.experiments.bench.bench import run_bench
+from kvctl.experiments.bench.worker import WorkerOrder
 from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.experiments.check.run.checked_run import run_check
 from kvctl.experiments.check.run.fault_schedule import FaultKind
@@ -107,7 +108,7 @@ def test_what_is_dumped_can_be_loaded_into_another_store_and_back(
 
 def test_another_store_is_measured_by_the_same_load_and_left_as_it_was(url: str) -> None:
     options = WorkloadOptions(workload="mixed", seconds=0.3, in_flight=8, keys=50)
-    report = run_bench(None, options, clients=2, target=url)
+    report = run_bench(WorkerOrder(options, target=url), clients=2)
     assert report.ops > 0
     assert (report.errors, report.removed) == (0, 100)
     with connect_to(url) as client:

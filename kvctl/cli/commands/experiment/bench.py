@@ -13,6 +13,7 @@ from kvctl.cli.options import At, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
 from kvctl.errors import ExitCode
 from kvctl.experiments.bench.bench import BenchReport, remove_keys, run_bench
+from kvctl.experiments.bench.worker import WorkerOrder
 from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.output.terminal.output import Table
 from kvctl_node.errors import InvalidRequestError
@@ -69,20 +70,9 @@ def bench(
             removed = remove_keys(client)
         run.out.done({"removed": removed}, Table((">REMOVED",), [(str(removed),)]))
         return ExitCode.DONE
-    report = run_bench(
-        None if target else run.open_cluster()[0].name,
-        WorkloadOptions(**asdict(what)),
-        clients=clients,
-        yardstick=yardstick,
-        keep=keep,
-        timeout_s=run.request_timeout_s,
-        target=target,
-        dc=at.dc,
-        level=at.level,
-        r=r,
-        w=w,
-    )
-    return _tell(run, report)
+    options, cluster = WorkloadOptions(**asdict(what)), "" if target else run.open_cluster()[0].name
+    order = WorkerOrder(options, cluster, target, run.request_timeout_s, at.dc, at.level, r, w)
+    return _tell(run, run_bench(order, clients=clients, yardstick=yardstick, keep=keep))
 
 
 def _tell(run: Invocation, report: BenchReport) -> ExitCode:
