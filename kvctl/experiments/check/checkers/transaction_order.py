@@ -18,7 +18,7 @@ Source: Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experime
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
@@ -48,16 +48,17 @@ def check_serializability(history: History, accounts: Sequence[KeyAccount]) -> F
         steps[_transaction(one)].append(one)
     done = {number for number, some in steps.items() if some[0].outcome is Outcome.OK}
     finding.looked_at = len(done)
-    for account in accounts:
-        if misfits := _without_order(account) or _against_own_steps(account):
+    lists = {account: _appends_read(account) for account in accounts}
+    for account, appends in lists.items():
+        if misfits := _without_order(account, appends) or _against_own_steps(account, appends):
             numbers = dict.fromkeys(map(_transaction, misfits))
             told = " and ".join(_shown(steps[number]) for number in numbers)
             finding.add(account.key, f"no order explains {account.key} in {told}.", *misfits)
     if finding.violations:
         return finding
     # A transaction without an answer was done as a whole if one of its elements was read.
-    done.update(_transaction(one) for account in accounts for one in _appends_read(account))
-    circle = [one for one in shortest_circle(_order(accounts, done)) if one < _LATER]
+    done.update(_transaction(one) for appends in lists.values() for one in appends)
+    circle = [one for one in shortest_circle(_order(lists, done)) if one < _LATER]
     if circle:
         told = " before ".join(_shown(steps[number]) for number in circle)
         shown = [one for number in circle for one in steps[number]]
@@ -83,29 +84,29 @@ def _length(read: Operation) -> int:
     return len(read.value or ())
 
 
+def _longest_read(account: KeyAccount) -> Operation:
+    return max(account.reads, key=_length)
+
+
 def _appends_read(account: KeyAccount) -> list[Operation]:
-    """In the order of the longest read."""
-    elements = max(map(account.model.shown, account.reads), key=len, default=())
-    return [account.by_name[element].operation for element in elements]
+    """In the order of the longest read, each once."""
+    elements = dict.fromkeys(account.model.shown(_longest_read(account)) if account.reads else ())
+    return [account.by_name[one].operation for one in elements if one in account.by_name]
 
 
-def _without_order(account: KeyAccount) -> list[Operation]:
+def _without_order(account: KeyAccount, appends: list[Operation]) -> list[Operation]:
     """Reads that contradict each other, or one that has an element twice or from no append."""
-    if not account.reads:
-        return []
-    longest = max(account.reads, key=_length)
-    elements = account.model.shown(longest)
-    if len(account.by_name.keys() & elements) < len(elements):
-        return [longest]
+    elements = tuple(one.value for one in appends)
+    if any(_length(read) > len(elements) for read in account.reads):
+        return [_longest_read(account)]
     for read in account.reads:
         if account.model.shown(read) != elements[: _length(read)]:
-            return [longest, read]
+            return [_longest_read(account), read]
     return []
 
 
-def _against_own_steps(account: KeyAccount) -> list[Operation]:
+def _against_own_steps(account: KeyAccount, appends: list[Operation]) -> list[Operation]:
     """A step that does not follow its transaction's last append, or follows a later one."""
-    appends = _appends_read(account)
     ends = [None, *appends]  # the last append of the list, by its length
     found = {one.invoked: ends[length] for length, one in enumerate(appends)}
     found |= {read.invoked: ends[_length(read)] for read in account.reads}
@@ -116,17 +117,16 @@ def _against_own_steps(account: KeyAccount) -> list[Operation]:
             last = found[step.invoked]
             is_own = last is not None and _transaction(last) == number
             if own.get(number) is not (last if is_own else None):
-                return [step] if step.f == "read" else [step, max(account.reads, key=_length)]
+                return [step] if step.f == "read" else [step, _longest_read(account)]
         if step.f == "append":
             own[number] = step
     return []
 
 
-def _order(accounts: Iterable[KeyAccount], done: Set[int]) -> Graph:
-    """`done`: the transactions that took effect."""
+def _order(lists: Mapping[KeyAccount, list[Operation]], done: Set[int]) -> Graph:
+    """`lists`: the appends that were read of each; `done`: the transactions that took effect."""
     after: defaultdict[int, set[int]] = defaultdict(set)
-    for place, account in enumerate(accounts):
-        appends = _appends_read(account)
+    for place, (account, appends) in enumerate(lists.items()):
         order = [*map(_transaction, appends)]
         shown = {one.value for one in appends}
         unread = done & {
