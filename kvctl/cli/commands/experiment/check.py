@@ -301,8 +301,7 @@ def keep_files(
     commands: Sequence[str],
 ) -> None:
     """Write what belongs beside a history."""
-    directory.keep_verdict(verdict)
-    if directory.keep_report(history, verdict, title=title, commands=commands):
+    if directory.keep_verdict(history, verdict, title=title, commands=commands):
         run.out.note(f"the report is {directory.report_path}.")
     else:
         run.out.note(

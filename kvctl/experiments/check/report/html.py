@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from importlib import resources
 
 from jinja2 import Environment, StrictUndefined
@@ -15,9 +16,7 @@ from kvctl.experiments.check.verdict import Verdict
 PICTURES_MAX = 12
 
 
-def html_report(
-    history: History, verdict: Verdict, *, title: str, commands: tuple[str, ...]
-) -> str:
+def html_report(history: History, verdict: Verdict, *, title: str, commands: Sequence[str]) -> str:
     """`title`: what was checked; `commands`: command lines that repeat the run."""
     template = (
         resources.files("kvctl.experiments.check.report")

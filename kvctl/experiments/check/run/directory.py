@@ -61,13 +61,10 @@ class RunDirectory:
                 f"{self.path} already has the history of a run.",
                 hint="choose another directory with --out.",
             )
-        try:
-            self.path.mkdir(parents=True, exist_ok=True)
-        except OSError as error:
-            raise OutputError(f"cannot make {self.path}: {error.strerror}.") from error
+        _make_folder(self.path)
         if plan is not None:
             shown = msgspec.structs.replace(plan, target=without_password(plan.target))
-            self._write(self._plan_path, msgspec.json.format(msgspec.json.encode(shown)))
+            _write(self._plan_path, msgspec.json.format(msgspec.json.encode(shown)))
 
     def plan(self) -> Plan:
         """The plan of its run. Raises `ConfigError` if the file is missing or damaged."""
@@ -84,13 +81,9 @@ class RunDirectory:
             why = f"{self._plan_path} is no plan of a run, or of another version of kvctl."
             raise ConfigError(why, hint=hint) from error
 
-    def keep_verdict(self, verdict: Verdict) -> None:
-        content = msgspec.json.format(msgspec.json.encode(verdict.to_json()))
-        self._write(self.path / "verdict.json", content)
-
     def keep_history(self, history: History) -> None:
         """Write `history.jsonl`, unless a recorder has done that."""
-        self._write(self.history_path, history.to_json_lines())
+        _write(self.history_path, history.to_json_lines())
 
     def promised(self) -> list[str]:
         """The guarantees that decided its verdict; [] if it has none."""
@@ -106,16 +99,18 @@ class RunDirectory:
             ) from error
         return [one.name for one in document.guarantees if one.promised]
 
-    def keep_report(
+    def keep_verdict(
         self, history: History, verdict: Verdict, *, title: str, commands: Sequence[str]
     ) -> bool:
-        """Write `report.html`; False if `kvctl[report]` is not installed."""
+        """Write it, and its report; False if that needs `kvctl[report]`, which is not installed."""
+        document = msgspec.json.format(msgspec.json.encode(verdict.to_json()))
+        _write(self.path / "verdict.json", document)
         if not all(find_spec(name) for name in ("jinja2", "matplotlib")):
             return False
         from kvctl.experiments.check.report.html import html_report  # noqa: PLC0415 - may not be installed
 
-        page = html_report(history, verdict, title=title, commands=tuple(commands))
-        self._write(self.report_path, page.encode())
+        page = html_report(history, verdict, title=title, commands=commands)
+        _write(self.report_path, page.encode())
         return True
 
     def keep_edn(self, history: History) -> None:
@@ -128,14 +123,19 @@ class RunDirectory:
 
     def _write_edn(self, folder: Path, lines: Iterable[HistoryLine]) -> None:
         text = "".join(f"{line}\n" for line in lines_to_edn(lines))
-        try:
-            folder.mkdir(parents=True, exist_ok=True)
-        except OSError as error:
-            raise OutputError(f"cannot make {folder}: {error.strerror}.") from error
-        self._write(folder / "history.edn", text.encode())
+        _make_folder(folder)
+        _write(folder / "history.edn", text.encode())
 
-    def _write(self, path: Path, content: bytes) -> None:
-        try:
-            path.write_bytes(content)
-        except OSError as error:
-            raise OutputError(f"cannot write {path}: {error.strerror}.") from error
+
+def _make_folder(path: Path) -> None:
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise OutputError(f"cannot make {path}: {error.strerror}.") from error
+
+
+def _write(path: Path, content: bytes) -> None:
+    try:
+        path.write_bytes(content)
+    except OSError as error:
+        raise OutputError(f"cannot write {path}: {error.strerror}.") from error

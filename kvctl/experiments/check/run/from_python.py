@@ -35,7 +35,6 @@ def verdict_on(
     run = run_check(plan, cluster=name, home=home, out=out)
     if out is not None and run.directory is not None:
         run.keep_history()
-        run.directory.keep_verdict(run.verdict)
         commands = (plan.command,)
-        run.directory.keep_report(run.history, run.verdict, title=str(plan), commands=commands)
+        run.directory.keep_verdict(run.history, run.verdict, title=str(plan), commands=commands)
     return run.verdict

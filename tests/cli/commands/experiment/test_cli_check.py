@@ -37,7 +37,8 @@ def recorded(tmp_path: Path) -> Path:
     directory.make(Plan(workload="register", seed=1))
     history = told(*STALE, "1 invoke read -", "1 ok read a")
     directory.keep_history(history)
-    directory.keep_verdict(check(history, "register", promised=["refusals"]))
+    verdict = check(history, "register", promised=["refusals"])
+    directory.keep_verdict(history, verdict, title="", commands=())
     return directory.path
 
 
