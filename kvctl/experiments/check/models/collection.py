@@ -54,9 +54,6 @@ class Collection(Model):
             return Change(operation, None, (operation.value,))
         return Change(operation, operation.value, ())
 
-    def removable(self, operations: tuple[Operation, ...]) -> set[Hashable]:
-        return {one.value for one in operations if one.f != "read"}
-
 
 class _InBits(Collection):
     """A collection whose state is a number, with one bit for each element."""
@@ -109,15 +106,12 @@ class AppendList(Model):
         return AppendList(max(reads, key=len, default=()))
 
     def step(self, state: Any, operation: Operation) -> Hashable | Impossible:
-        match operation.f:
-            case "read":
-                return state if state == (operation.value or ()) else IMPOSSIBLE
-            case "append":
-                place = len(state)
-                if place < len(self._order) and self._order[place] != operation.value:
-                    return IMPOSSIBLE
-                return (*state, operation.value)
-        return IMPOSSIBLE
+        if operation.f == "read":
+            return state if state == (operation.value or ()) else IMPOSSIBLE
+        place = len(state)
+        if place < len(self._order) and self._order[place] != operation.value:
+            return IMPOSSIBLE
+        return (*state, operation.value)
 
     def change(self, operation: Operation) -> Change:
         return Change(operation, operation.value, ())
@@ -138,12 +132,9 @@ class Counter(Model):
         return isinstance(value, int) and value >= 0
 
     def step(self, state: Any, operation: Operation) -> Hashable | Impossible:
-        match operation.f:
-            case "read":
-                return state if state == (operation.value or 0) else IMPOSSIBLE
-            case "add":
-                return int(state + operation.value)
-        return IMPOSSIBLE
+        if operation.f == "read":
+            return state if state == (operation.value or 0) else IMPOSSIBLE
+        return int(state + operation.value)
 
     def change(self, operation: Operation) -> Change:
         return Change(operation, None, ())

@@ -70,7 +70,8 @@ class Model(ABC):
 
     @abstractmethod
     def step(self, state: Any, operation: Operation) -> Hashable | Impossible:
-        """The state after the operation; `IMPOSSIBLE` if it could not have this outcome."""
+        """The state after an operation that is no `misfit`; `IMPOSSIBLE` if it could not have this
+        outcome."""
 
     @abstractmethod
     def change(self, operation: Operation) -> Change:
@@ -108,4 +109,4 @@ class Model(ABC):
 
     def removable(self, operations: tuple[Operation, ...]) -> set[Hashable]:
         """The elements that can be left out of a history by `without`."""
-        return {self.change(one).name for one in operations if not self.is_read(one)}
+        return {one.value for one in operations if not self.is_read(one)}
