@@ -35,15 +35,16 @@ THREADS_MAX = 64
 """More threads would only wait for each other."""
 
 
+def _text(key: str | bytes) -> str:
+    return name_of(key) if isinstance(key, bytes) else key
+
+
 class StorePending:
     """A request under way, like `kvctl.client.Pending`."""
 
-    def __init__(
-        self, key: bytes, value: bytes | None, on_done: Callable[[Any], None] | None, *, reads: bool
-    ) -> None:
-        self.key = key
-        self.value = value
-        self.reads = reads
+    def __init__(self, request: Request, on_done: Callable[[Any], None] | None) -> None:
+        self.request = request
+        self.key = bytes_of(request.key)
         self.on_done = on_done
         self.error: StoreError | None = None
         self.values: tuple[bytes | None, ...] = ()
@@ -56,7 +57,7 @@ class StorePending:
         """Keep the answer or error."""
         if isinstance(answer, StoreError):
             self.error = answer
-        elif self.reads:
+        elif self.request.reads:
             self.values = answer.values
             self.reply = GetDone(0, (self.values[0] if self.values else None) or b"", "", ())
         self.finished_at = time.monotonic()
@@ -94,13 +95,13 @@ class StoreBatch:
 
     def put(self, key: str | bytes, value: bytes, **options: Any) -> StorePending:
         """Submit a write; blocks while the batch is full. Of the options only `on_done` matters."""
-        return self._submit(key, value, options.get("on_done"))
+        return self._submit(Request(_text(key), value), options.get("on_done"))
 
     def delete(self, key: str | bytes, **options: Any) -> StorePending:
-        return self._submit(key, None, options.get("on_done"))
+        return self._submit(Request(_text(key)), options.get("on_done"))
 
     def get(self, key: str | bytes, **options: Any) -> StorePending:
-        return self._submit(key, None, options.get("on_done"), reads=True)
+        return self._submit(Request(_text(key), reads=True), options.get("on_done"))
 
     def put_all(self, pairs: Iterable[tuple[bytes, bytes]], **options: Any) -> None:
         for key, value in pairs:
@@ -124,20 +125,12 @@ class StoreBatch:
             for thread in self._threads:
                 thread.join()
 
-    def _submit(
-        self,
-        key: str | bytes,
-        value: bytes | None,
-        on_done: Callable[[Any], None] | None,
-        *,
-        reads: bool = False,
-    ) -> StorePending:
+    def _submit(self, request: Request, on_done: Callable[[Any], None] | None) -> StorePending:
         while self._outstanding >= self._in_flight:
             self._finish_one()
-        name = bytes_of(key) if isinstance(key, str) else key
-        pending = StorePending(name, value, on_done or self._on_done, reads=reads)
+        pending = StorePending(request, on_done or self._on_done)
         self._outstanding += 1
-        self._waiting[hash(name) % len(self._waiting)].put(pending)
+        self._waiting[hash(pending.key) % len(self._waiting)].put(pending)
         return pending
 
     def _finish_one(self) -> None:
@@ -152,8 +145,7 @@ class StoreBatch:
         try:
             with client.lent_store() as store:
                 while (pending := waiting.get()) is not None and not self._is_abandoned:
-                    request = Request(name_of(pending.key), pending.value, pending.reads)
-                    store.begin(request, partial(pending.on_answer, self._done.put))
+                    store.begin(pending.request, partial(pending.on_answer, self._done.put))
         except BaseException as error:  # noqa: BLE001 - the top of the thread; raised by the batch
             self._done.put(error)
 
@@ -206,7 +198,7 @@ class StoreClient:
         self, prefix: str | bytes = "", *, keys_only: bool = False, r: int | None = None
     ) -> Iterator[Record]:
         """The keys with a prefix, and their values; `left_out` counts what a record cannot have."""
-        text = name_of(prefix) if isinstance(prefix, bytes) else prefix
+        text = _text(prefix)
         self.left_out.clear()
         with self.lent_store() as store:
             if keys_only:
