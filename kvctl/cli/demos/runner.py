@@ -150,16 +150,15 @@ class Runner:
         """Run a step's command until all checks hold; False if the play ends here."""
         line = command_line(step.arguments, self._variables)
         self._audience.on_command(line, step.within_s)
-        look = self._look(number, step)
+        arguments = [self._variables.fill(word) for word in step.arguments]
+        look = self._look(number, step, arguments)
         deadline_s = self._clock() + step.within_s
         while not look.is_as_wanted and self._clock() < deadline_s:
             self._pause(REPEAT_PAUSE_S)
-            look = self._look(number, step)
-        arguments = [self._variables.fill(word) for word in step.arguments]
+            look = self._look(number, step, arguments)
         show = None if step.show is None else [self._variables.fill(one) for one in step.show]
         self._audience.on_output(output_lines(look.outcome, arguments, show))
-        for name, value in look.names.items():
-            self._variables.set(name, value)
+        self._variables.update(look.names)
         if look.names:
             self._audience.on_names({name: brief(one) for name, one in look.names.items()})
         shown = [one for one in look.results if one.claim != _ran(step)]
@@ -170,9 +169,8 @@ class Runner:
             self._done.add(line)
         return look.is_as_wanted
 
-    def _look(self, number: int, step: Step) -> _Look:
+    def _look(self, number: int, step: Step, arguments: Sequence[str]) -> _Look:
         """Run the command once and check its output."""
-        arguments = [self._variables.fill(word) for word in step.arguments]
         stdin = step.input.render(self._variables) if step.input is not None else b""
         outcome = self._execute(arguments, stdin)
         document = outcome.document(arguments)
@@ -187,7 +185,7 @@ class Runner:
                 reason = f"nothing to call ${name}: {error.message}"
                 results.append(CheckResult(number, _ran(step), Verdict.UNDECIDED, None, reason))
                 return _Look(outcome, results, names)
-        variables = self._variables.with_values(names)
+        variables = Variables(self._variables | names)
         for check in step.require:
             results.append(judge(check, document, variables, step=number, refutes=False))
         if all(result.verdict is Verdict.HOLDS for result in results):

@@ -72,7 +72,7 @@ class Lines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def render(self, variables: Variables) -> bytes:
         return b"".join(
-            variables.with_values({COUNTER: number}).fill(self.line).encode() + b"\n"
+            Variables(variables | {COUNTER: number}).fill(self.line).encode() + b"\n"
             for number in range(1, self.count + 1)
         )
 

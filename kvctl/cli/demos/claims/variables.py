@@ -29,18 +29,8 @@ def names_in(text: str) -> list[str]:
     return names
 
 
-class Variables:
+class Variables(dict[str, Any]):
     """Names and their values, while a scenario is played."""
-
-    def __init__(self, values: dict[str, Any]) -> None:
-        self._values = dict(values)
-
-    def set(self, name: str, value: Any) -> None:
-        self._values[name] = value
-
-    def with_values(self, values: dict[str, Any]) -> Variables:
-        """These variables, and more of them."""
-        return Variables({**self._values, **values})
 
     def fill(self, text: str) -> str:
         """The text with every variable written out."""
@@ -54,13 +44,13 @@ class Variables:
             return value
         match = VARIABLE.fullmatch(value)
         if match is not None and match["name"]:
-            return self._values[match["name"]]
+            return self[match["name"]]
         return self.fill(value)
 
     def _written(self, match: re.Match[str]) -> str:
         if match["dollar"]:
             return "$"
-        value = self._values[match["name"]]
+        value = self[match["name"]]
         if isinstance(value, list):
             return ",".join(str(one) for one in value)
         return str(value)
