@@ -14,6 +14,7 @@ from kvctl_node.errors import ConfigError
 DOCUMENT: dict[str, Any] = {
     "acked": ["n1", "n5"],
     "hits": 3,
+    "stdout": "12 keys",
     "state": "suspect",
     "bytes": 10,
     "full": 20,
@@ -41,6 +42,8 @@ def verdict(one: Check, *, refutes: bool = True) -> Verdict:
         (check("acked", contains="$owner"), check("acked", contains="n2")),
         (check("state", contains="susp"), check("state", contains="down")),
         (check("acked", lacks="n2"), check("acked", lacks="$owner")),
+        (check("stdout", contains=12), check("stdout", contains=3)),
+        (check("stdout", lacks=3), check("stdout", lacks=12)),
         (check("hits", at_least=3), check("hits", at_least=4)),
         (check("hits", at_most=3), check("hits", at_most=2)),
         (check("bytes", less_than="full"), check("full", less_than="bytes")),

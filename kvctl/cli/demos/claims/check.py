@@ -113,6 +113,13 @@ def _is_number(value: Any) -> bool:
     return isinstance(value, int | float) and not isinstance(value, bool)
 
 
+def _has(found: list[Any] | str, it: Any) -> bool:
+    """In a text, what is no text itself is looked for as JSON writes it: a number by its digits."""
+    if isinstance(found, str) and not isinstance(it, str):
+        it = msgspec.json.encode(it).decode()
+    return it in found
+
+
 def _sorted(values: list[Any]) -> list[bytes]:
     """Values of any kind in one order: that of their encoding."""
     return sorted(msgspec.json.encode(value) for value in values)
@@ -125,8 +132,11 @@ _COMPARISONS: dict[str, tuple[str, Callable[[Any, Any], bool]]] = {
         "be, in any order,",
         lambda found, these: isinstance(found, list) and _sorted(found) == _sorted(these),
     ),
-    "contains": ("contain", lambda found, it: isinstance(found, list | str) and it in found),
-    "lacks": ("not contain", lambda found, it: isinstance(found, list | str) and it not in found),
+    "contains": ("contain", lambda found, it: isinstance(found, list | str) and _has(found, it)),
+    "lacks": (
+        "not contain",
+        lambda found, it: isinstance(found, list | str) and not _has(found, it),
+    ),
     "at_least": ("be at least", _numbers(operator.ge)),
     "at_most": ("be at most", _numbers(operator.le)),
     "less_than": ("be less than", _numbers(operator.lt)),
