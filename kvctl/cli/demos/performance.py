@@ -89,5 +89,5 @@ def _tell(
                 out.warn(problem)
     if not out.is_json:
         by_hand = by_step or (out.is_terminal and sys.stdin.isatty())
-        narrator.closing(result, scenario, by_hand=by_hand)
+        narrator.closing(result, runner.conclusion(), scenario.quiz, by_hand=by_hand)
     return result

@@ -123,6 +123,11 @@ class Runner:
             seconds=round(self._clock() - began_s, 3),
         )
 
+    def conclusion(self) -> str:
+        """What follows from the play that is over, with its variables; "" unless it holds."""
+        holds = self._verdict()[0] is Verdict.HOLDS
+        return self._variables.fill(self._scenario.conclusion) if holds else ""
+
     def tidy_up(self) -> list[str]:
         """Run the `[[finally]]` steps. Returns a sentence for each that failed.
 

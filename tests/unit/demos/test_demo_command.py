@@ -219,13 +219,13 @@ def test_nothing_that_a_play_tells_drives_the_terminal(
         return told[-1]
 
     narrator = Narrator(Output(OutputFormat.PLAIN), by_step=False)
-    scenario = Scenario(title=evil(), question=evil(), conclusion=evil(), steps=[])
+    scenario = Scenario(title=evil(), question=evil(), steps=[])
     narrator.opening(scenario, [evil()])
     narrator.on_step(1, 1, evil())
     narrator.on_output(output_lines(CommandResult(0, evil().encode(), evil()), ["get"], None))
     narrator.on_names({"a": evil()})
     narrator.on_result(CheckResult(1, evil(), Verdict.NO, [evil()], evil()))
-    narrator.closing(Result("", Verdict.HOLDS, evil(), 1, [], 0.1), scenario, by_hand=False)
+    narrator.closing(Result("", Verdict.HOLDS, evil(), 1, [], 0.1), evil(), [], by_hand=False)
     narrator.on_command(command_line(["put", "\x1b[2J"], Variables({})), 0.0)
     out, _ = capfdbinary.readouterr()
     assert out.decode().replace("\n", "").isprintable()

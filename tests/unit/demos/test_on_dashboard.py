@@ -7,6 +7,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from textual.app import App, ComposeResult
@@ -23,7 +24,6 @@ from tests.tui.dashboard_pilot import DEADLINE_S, Dashboard, busy_cluster, run_d
 SCENARIO = parse_scenario(
     """
 title = "Two writers"
-conclusion = "Both are\\nkept."
 
 [[step]]
 run = "kvctl put cart bread -o json"
@@ -50,7 +50,9 @@ def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> N
         teller.on_command("kvctl conflicts", 0)
         teller.on_result(CheckResult(2, "one version", Verdict.HOLDS))
         teller.on_step(3, 3, "Now the end.")
-        teller.closing(Result("two", Verdict.HOLDS, "all 1 checks held.", 3, [], 1.0))
+        teller.closing(
+            Result("two", Verdict.HOLDS, "all 1 checks held.", 3, [], 1.0), "Both are\nkept."
+        )
 
     async def scenario(dashboard: Dashboard) -> None:
         with ThreadPoolExecutor(1) as pool, ExitStack() as leaving:
@@ -109,9 +111,7 @@ def test_a_play_that_fails_before_the_dashboard_is_up_ends_it_and_is_told() -> N
             running = self.run_async(headless=True)
             asyncio.run(asyncio.wait_for(running, DEADLINE_S))
 
-    def play() -> Result:
-        raise ClusterUnreachableError("no node answers.")
-
+    runner = Mock(play=Mock(side_effect=ClusterUnreachableError("no node answers.")))
     story = Story()
     with pytest.raises(ClusterUnreachableError, match="no node answers"):
-        play_beside(OnlyTheStory(), play, story, StoryTeller(story, SCENARIO))
+        play_beside(OnlyTheStory(), runner, story, StoryTeller(story, SCENARIO))

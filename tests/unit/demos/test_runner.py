@@ -121,6 +121,21 @@ def test_a_command_that_fails_without_an_expectation_leaves_it_undecided() -> No
     )
 
 
+@pytest.mark.parametrize(("code", "conclusion"), [(0, "cart-1 is at n2, for $1."), (3, "")])
+def test_a_conclusion_has_its_variables_written_out_and_is_drawn_only_if_all_holds(
+    code: int, conclusion: str
+) -> None:
+    text = """
+    title = "t"
+    keys = ["cart"]
+    conclusion = "$cart is at $who, for $$1."
+    step = [{ run = "kvctl put $cart milk -o json", exit = 0, let = { who = "coordinator" } }]
+    """
+    runner = runner_of(text, ScriptedExecutor(put=[said({"coordinator": "n2"}, code)]))
+    runner.play()
+    assert runner.conclusion() == conclusion
+
+
 EXIT = "title='t'\n[[step]]\nrun='kvctl {} cart -o json'\nexit = {}"
 
 

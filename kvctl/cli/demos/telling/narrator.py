@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 from kvctl.cli.demos.claims.check import CheckResult, Verdict
 from kvctl.cli.demos.runner import Audience, Result, explained
-from kvctl.cli.demos.scenario import Scenario
+from kvctl.cli.demos.scenario import Question, Scenario
 from kvctl.output.terminal.output import Output
 from kvctl.output.terminal.streams import write_stderr
 from kvctl.output.text.durations import format_duration
@@ -83,7 +83,9 @@ class Narrator(Audience):
         if result.verdict is not Verdict.HOLDS:
             self._line(f"{_INDENT}{'':<9} {printable(explained(result))}")
 
-    def closing(self, result: Result, scenario: Scenario, *, by_hand: bool) -> None:
+    def closing(
+        self, result: Result, conclusion: str, quiz: Sequence[Question], *, by_hand: bool
+    ) -> None:
         """The verdict, the conclusion, and the questions with their answers.
 
         `by_hand`: wait for Enter before each answer.
@@ -94,9 +96,9 @@ class Narrator(Audience):
         )
         reason = printable(result.reason)
         self._line(f"verdict: {verdict}, {reason} ({format_duration(result.seconds)})")
-        if result.verdict is Verdict.HOLDS and scenario.conclusion:
-            self._paragraphs(scenario.conclusion, "")
-            for question in scenario.quiz:
+        if conclusion:
+            self._paragraphs(conclusion, "")
+            for question in quiz:
                 self._line("")
                 self._paragraphs(question.ask, "question: ")
                 if by_hand:

@@ -6,7 +6,7 @@ explanation; it is turned when the reader says so.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 
@@ -68,12 +68,11 @@ class StoryTeller(Audience):
         if result.verdict is not Verdict.HOLDS:
             self._story.tell(Text(explained(result), DIM))
 
-    def closing(self, result: Result) -> None:
+    def closing(self, result: Result, conclusion: str) -> None:
         """The verdict, and what follows from it."""
         self._story.turn(f"{self._scenario.title}: {result.verdict.value}")
         self._story.tell(Text(result.reason, _STYLES[result.verdict]))
-        if result.verdict is Verdict.HOLDS:
-            self._paragraphs(self._scenario.conclusion)
+        self._paragraphs(conclusion)
         self._story.hint = "q leaves the dashboard"
 
     def _paragraphs(self, text: str) -> None:
@@ -81,17 +80,15 @@ class StoryTeller(Audience):
         self._story.tell(*(Text(one) for one in paragraphs if one))
 
 
-def play_beside(
-    app: App[None], play: Callable[[], Result], story: Story, teller: StoryTeller
-) -> Result:
+def play_beside(app: App[None], runner: Runner, story: Story, teller: StoryTeller) -> Result:
     """Play while an application is open that shows the story.
 
     Raises what the play raises, and `KeyboardInterrupt` if it is left too early.
     """
 
     def told() -> Result:
-        result = play()
-        teller.closing(result)
+        result = runner.play()
+        teller.closing(result, runner.conclusion())
         return result
 
     def on_end(ended: Future[Result]) -> None:
@@ -121,7 +118,7 @@ def perform_there(scenario: Scenario, out: Output, stage: Stage) -> Result:
     )
     try:
         app = watching_app(stage.cluster, read_only=True, story=story)
-        return play_beside(app, runner.play, story, teller)
+        return play_beside(app, runner, story, teller)
     finally:
         if stage.lives_on:
             for problem in runner.tidy_up():

@@ -23,4 +23,4 @@ def perform_on_lab(scenario: Scenario) -> Result:
         story.pause(0)  # or if the reader has left
         app.call_from_thread(app.take_step, line)
 
-    return play_beside(app, runner_in(run, scenario, teller, take).play, story, teller)
+    return play_beside(app, runner_in(run, scenario, teller, take), story, teller)
