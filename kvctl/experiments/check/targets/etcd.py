@@ -56,6 +56,8 @@ class EtcdConnection:
     @property
     def is_closed(self) -> bool:
         """Whether the server has closed the connection, as far as is known."""
+        if self._http.sock is None:  # it said so in its answer, as some proxies do
+            return True
         news = select.poll()
         news.register(self._http.sock, select.POLLIN)
         return bool(news.poll(0))  # between two requests it has nothing else to say

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import itertools
+from contextlib import closing
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from threading import Thread
 
 import pytest
 from redis import exceptions as failures
 
-from kvctl.experiments.check.targets.etcd import is_refusal
+from kvctl.experiments.check.targets.etcd import EtcdStore, is_refusal
 from kvctl.experiments.check.targets.redis import is_open
+from kvctl.experiments.check.targets.store_url import parse_url
 
 SILENCE = failures.TimeoutError("Timeout reading from 127.0.0.1:1")
 NOBODY = failures.ConnectionError("Error 111 connecting to 127.0.0.1:1. Connection refused.")
@@ -67,3 +71,19 @@ def test_redis_may_have_stored_what_it_did_not_refuse(
 )
 def test_etcd_may_have_stored_what_it_did_not_refuse(code: int, said: str, refused: bool) -> None:
     assert is_refusal(code, said) is refused
+
+
+def test_etcd_is_asked_again_behind_a_proxy_that_closes_each_connection() -> None:
+    class Closing(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b"{}")
+
+    with HTTPServer(("127.0.0.1", 0), Closing) as proxy:
+        url = parse_url(f"etcd://127.0.0.1:{proxy.server_port}")
+        with closing(EtcdStore(url)) as store:
+            for _ in range(2):
+                Thread(target=proxy.handle_request, daemon=True).start()
+                assert store.read("a").values == ()
