@@ -120,7 +120,8 @@ def redis_cluster(directory: Path, masters: int = 3) -> Iterator[str]:
     commands = [
         f"redis-server --port {client} --cluster-port {bus} --bind 127.0.0.1 --cluster-enabled yes "
         "--cluster-node-timeout 500 --appendonly yes --appendfsync no --save "
-        "--cluster-replica-validity-factor 0 --set-proc-title no".split()
+        "--cluster-replica-validity-factor 0 --set-proc-title no "
+        "--repl-diskless-sync-delay 0".split()
         for client, bus in zip(clients, buses, strict=True)
     ]
     with servers_in(directory, commands):

@@ -143,12 +143,19 @@ def test_a_wrong_password_is_told_and_not_shown(url: str, monkeypatch: pytest.Mo
     ],
 )
 def test_a_check_shows_what_the_last_writer_costs(
-    workload: str, faults: tuple[FaultKind, ...], result: Result, url: str, tmp_path: Path
+    workload: str,
+    faults: tuple[FaultKind, ...],
+    result: Result,
+    url: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    if result is Result.INVALID:  # a single node has no hints: it is enough to wait for them once
+        monkeypatch.setattr("kvctl.experiments.check.targets.cassandra.servers.HINT_SETTINGS", {})
     plan = Plan(
         workload=workload,
         seed=1,
-        seconds=3,
+        seconds=3 if faults else 1,
         clients=4,
         rate_hz=300,
         own_keys=result is Result.VALID,

@@ -36,7 +36,7 @@ def test_the_files_of_a_run_say_the_same_as_its_verdict(
     """The README has a cluster of its own checked, whose nodes are also killed."""
     monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
     kvctl, run = Command(monkeypatch), str(tmp_path / "run")
-    options = ("--time", "4s", "--rate", "100", "--faults", "partition", "--seed", "5", "--edn")
+    options = ("--time", "2s", "--rate", "200", "--faults", "partition", "--seed", "5", "--edn")
     done = kvctl("check", "set", "-c", three_nodes.name, *options, "--out", run, "-o", "json")
     verdict = done.document
     assert (verdict["verdict"], done.code) == ("valid", 0), verdict["why"]
@@ -72,7 +72,7 @@ def test_an_interrupt_ends_the_load_and_still_gives_the_verdict(tmp_path: Path) 
 def test_a_running_cluster_is_checked_with_c_and_left_running(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    options = ("--time", "1s", "--rate", "200", "-c", three_nodes.name)
+    options = ("--time", "500ms", "--rate", "200", "-c", three_nodes.name)
     monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
     done = Command(monkeypatch)("check", "counter", *options, "-o", "json")
     assert (done.document["verdict"], done.document["faults"], done.code) == ("valid", [], 0)
