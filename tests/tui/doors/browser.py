@@ -15,7 +15,8 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -58,7 +59,7 @@ def find_browser() -> str | None:
 
 
 class Browser:
-    """One page of a browser of its own; `browse` starts and ends it."""
+    """One page of a browser of its own; `browsing` starts and ends it."""
 
     def __init__(self, program: str, directory: Path) -> None:
         """`directory` is new and empty: the browser's profile."""
@@ -168,6 +169,11 @@ class Browser:
         """Go to an address."""
         await self.call("Page.navigate", url=url)
 
+    async def leave(self) -> None:
+        """Go to an empty page, and forget the terminal."""
+        await self.open("about:blank")
+        self._screen = None
+
     @property
     def text(self) -> str:
         """What the page's terminal shows."""
@@ -201,17 +207,29 @@ class Browser:
         return answer["result"].get("value")
 
 
-def browse(
-    program: str, directory: Path, scenario: Callable[[Browser], Coroutine[Any, Any, None]]
-) -> None:
-    """Run a scenario with a browser."""
+Scenario = Callable[[Browser], Coroutine[Any, Any, None]]
+Browse = Callable[[Scenario], None]
 
-    async def run() -> None:
-        browser = Browser(program, directory)
+
+@contextmanager
+def browsing(program: str, directory: Path) -> Iterator[Browse]:
+    """Runs scenarios with one browser. Each begins on an empty page, and with nothing noted."""
+
+    async def made() -> Browser:
+        return Browser(program, directory)  # its session needs the loop
+
+    def browse(scenario: Scenario) -> None:
+        for noted in (browser.requested, browser.failed, browser.console):
+            noted.clear()
         try:
-            await browser.start()
-            await scenario(browser)
+            loop.run(scenario(browser))
         finally:
-            await browser.end()
+            loop.run(browser.leave())
 
-    asyncio.run(run())
+    with asyncio.Runner() as loop:
+        browser = loop.run(made())
+        try:
+            loop.run(browser.start())
+            yield browse
+        finally:
+            loop.run(browser.end())

@@ -7,7 +7,6 @@ import signal
 import subprocess
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -19,7 +18,7 @@ from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.observe.facts import UP
 from tests.cluster.command_process import start_kvctl
 from tests.ports import free_ports
-from tests.tui.doors.browser import DEADLINE_S, REBOUND, Browser, browse, find_browser
+from tests.tui.doors.browser import DEADLINE_S, REBOUND, Browse, Browser, browsing, find_browser
 from tests.tui.doors.test_dashboard_pty import shows_all_up, states
 
 LOOPBACK = {"127.0.0.1", "localhost"}
@@ -29,12 +28,13 @@ AN_EVENT = re.compile(r"\d\d:\d\d:\d\d\.\d\d\d +[●◇│]")
 
 
 @pytest.fixture(scope="module")
-def program() -> str:
-    """The browser to use."""
+def browse(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browse]:
+    """With a browser that the tests share: its start takes longer than either of them."""
     found = find_browser()
     if found is None:
         pytest.skip("no Chromium is installed here; the dashboard in a browser is not tested")
-    return found
+    with browsing(found, tmp_path_factory.mktemp("browser") / "profile") as browse:
+        yield browse
 
 
 @pytest.fixture
@@ -94,7 +94,7 @@ def served(cluster: Cluster, *options: str) -> Iterator[Served]:
 
 
 def test_a_page_shows_the_live_cluster_and_changes_nothing(
-    program: str, cluster: Cluster, tmp_path: Path
+    browse: Browse, cluster: Cluster
 ) -> None:
     with served(cluster) as server:
 
@@ -119,7 +119,7 @@ def test_a_page_shows_the_live_cluster_and_changes_nothing(
             assert browser.failed == []
             assert not [one for one in browser.console if "Security Policy" in one]
 
-        browse(program, tmp_path / "profile", scenario)
+        browse(scenario)
     assert set(states(cluster).values()) == {UP}
 
 
@@ -138,7 +138,7 @@ async function tries() {{
 
 
 def test_other_pages_and_other_names_for_this_machine_are_refused(
-    program: str, cluster: Cluster, tmp_path: Path
+    browse: Browse, cluster: Cluster
 ) -> None:
     with served(cluster) as server:
 
@@ -168,4 +168,4 @@ def test_other_pages_and_other_names_for_this_machine_are_refused(
             await browser.open(f"http://localhost:{server.port}/")
             await browser.until(shows_all_up)
 
-        browse(program, tmp_path / "profile", scenario)
+        browse(scenario)

@@ -88,9 +88,9 @@ def test_a_dashboard_that_is_killed_leaves_the_cluster_as_it_was(cluster: Cluste
 
 @pytest.fixture
 def recording(tmp_path: Path) -> Path:
-    """A recording of a minute of a cluster that does not exist."""
+    """A recording of a cluster that does not exist. It begins when all nodes have answered."""
     path = tmp_path / "recording"
-    with Recorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
+    with Recorder(path, cluster="demo", began_ms=BEGAN_MS + 2000) as recorder:
         for observation in busy_cluster():
             recorder.record(observation)
     return path
