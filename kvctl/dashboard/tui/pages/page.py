@@ -184,5 +184,5 @@ class Page(Container):
         return False
 
     def focus_first(self) -> None:
-        """Focus the main widget."""
-        self.table.focus()
+        """Focus the main widget, at once: keys that have come already are for this page."""
+        self.screen.set_focus(self.table)
