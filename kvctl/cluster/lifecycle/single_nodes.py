@@ -196,8 +196,9 @@ def _stop_or_continue(
     held.remember_wanted(processes, RUNNING)
     for identity in changed.values():
         send_signal(identity, number)
+    late = wait_state(changed.values(), state, timeout_s=_SIGNAL_S)
     for name, identity in changed.items():
-        if not wait_state(identity, state, timeout_s=_SIGNAL_S):
+        if identity in late:
             raise KvctlError(f"{name} (process {identity.pid}) did not {verb}.")
     return tuple(changed)
 

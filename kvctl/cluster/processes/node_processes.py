@@ -12,7 +12,6 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import time
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 from pathlib import Path
@@ -20,6 +19,7 @@ from typing import NamedTuple
 
 import psutil
 
+from kvctl.cluster.observe.ask_nodes import looks
 from kvctl.errors import KvctlError
 
 NODE_MODULE = "kvctl_node"
@@ -166,25 +166,16 @@ def send_signal(identity: ProcessIdentity, number: signal.Signals) -> bool:
     return True
 
 
-def wait_gone(identities: Iterable[ProcessIdentity], *, timeout_s: float) -> list[ProcessIdentity]:
-    """Wait until all are gone; returns those that are still there after `timeout_s` seconds."""
-    deadline_s = time.monotonic() + timeout_s
-    remaining = list(identities)
-    while True:
-        remaining = [one for one in remaining if state_of(one) is not ProcessState.GONE]
-        if not remaining or time.monotonic() >= deadline_s:
-            return remaining
-        time.sleep(_POLL_S)
-
-
-def wait_state(identity: ProcessIdentity, wanted: ProcessState, *, timeout_s: float) -> bool:
-    """Wait until the process is in the state; False if it was not in time."""
-    deadline_s = time.monotonic() + timeout_s
-    while state_of(identity) is not wanted:
-        if time.monotonic() >= deadline_s:
-            return False
-        time.sleep(_POLL_S)
-    return True
+def wait_state(
+    identities: Iterable[ProcessIdentity], wanted: ProcessState, *, timeout_s: float
+) -> list[ProcessIdentity]:
+    """Wait until all are in the state; returns those that are not after `timeout_s` seconds."""
+    late = list(identities)
+    for _ in looks(timeout_s, every_s=_POLL_S):
+        late = [one for one in late if state_of(one) is not wanted]
+        if not late:
+            break
+    return late
 
 
 def end_processes(
@@ -198,7 +189,7 @@ def end_processes(
     for identity in identities:
         send_signal(identity, signal.SIGTERM)
         send_signal(identity, signal.SIGCONT)
-    stubborn = wait_gone(identities, timeout_s=grace_s)
+    stubborn = wait_state(identities, ProcessState.GONE, timeout_s=grace_s)
     kill_processes(stubborn)
     return stubborn
 
@@ -207,7 +198,7 @@ def kill_processes(identities: Sequence[ProcessIdentity]) -> None:
     """SIGKILL to all at once; all are gone on return. Raises `KvctlError` if one is not."""
     for identity in identities:
         send_signal(identity, signal.SIGKILL)
-    immortal = wait_gone(identities, timeout_s=10.0)
+    immortal = wait_state(identities, ProcessState.GONE, timeout_s=10.0)
     if immortal:
         pids = ", ".join(str(identity.pid) for identity in immortal)
         raise KvctlError(f"process {pids} did not end even after SIGKILL.")

@@ -22,10 +22,11 @@ from pathlib import Path
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.processes.node_processes import (
     FoundNode,
+    ProcessState,
     end_processes,
     find_deferred,
     find_nodes,
-    wait_gone,
+    wait_state,
 )
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import AlreadyRunningError
@@ -83,7 +84,7 @@ def clear_place(directory: ClusterDirectory) -> str:
             strays.append(node)
         elif home is not directory:
             moved.append((node, home))
-    left = wait_gone([node.identity for node, _ in moved], timeout_s=_NOTICE_S)
+    left = wait_state([node.identity for node, _ in moved], ProcessState.GONE, timeout_s=_NOTICE_S)
     for node, home in moved:
         if node.identity in left:
             raise AlreadyRunningError(

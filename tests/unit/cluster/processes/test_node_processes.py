@@ -23,7 +23,6 @@ from kvctl.cluster.processes.node_processes import (
     send_signal,
     start_time_s,
     state_of,
-    wait_gone,
     wait_state,
 )
 
@@ -59,9 +58,9 @@ def test_a_process_is_running_paused_and_gone(child: Child) -> None:
     process, identity = child
     assert state_of(identity) is ProcessState.RUNNING
     assert send_signal(identity, signal.SIGSTOP)
-    assert wait_state(identity, ProcessState.PAUSED, timeout_s=5)
+    assert wait_state([identity], ProcessState.PAUSED, timeout_s=5) == []
     assert send_signal(identity, signal.SIGCONT)
-    assert wait_state(identity, ProcessState.RUNNING, timeout_s=5)
+    assert wait_state([identity], ProcessState.RUNNING, timeout_s=5) == []
     assert end_processes([identity], grace_s=5) == []
     assert state_of(identity) is ProcessState.GONE
     assert process.wait(60) == -signal.SIGTERM
@@ -145,7 +144,7 @@ def test_a_process_that_ignores_sigterm_is_killed_after_the_grace_and_reported()
 def test_a_paused_process_ends_on_sigterm_without_being_killed(child: Child) -> None:
     _, identity = child
     send_signal(identity, signal.SIGSTOP)
-    assert wait_state(identity, ProcessState.PAUSED, timeout_s=5)
+    assert wait_state([identity], ProcessState.PAUSED, timeout_s=5) == []
     assert end_processes([identity], grace_s=5) == []
 
 
@@ -154,7 +153,7 @@ def test_an_adopted_child_leaves_no_zombie() -> None:
     adopt(process)
     with process:
         process.kill()
-        assert wait_gone([identity], timeout_s=5) == []
+        assert wait_state([identity], ProcessState.GONE, timeout_s=5) == []
         assert not Path(f"/proc/{process.pid}").exists()
 
 

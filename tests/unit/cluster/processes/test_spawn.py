@@ -13,7 +13,12 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cluster.disk.run_state import NodeRun
-from kvctl.cluster.processes.node_processes import ProcessIdentity, start_time_s, wait_gone
+from kvctl.cluster.processes.node_processes import (
+    ProcessIdentity,
+    ProcessState,
+    start_time_s,
+    wait_state,
+)
 from kvctl.cluster.processes.spawn import spawn_detached, spawn_node
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import NodeStartError
@@ -35,7 +40,7 @@ def test_a_process_that_outlives_its_command_is_no_warning(tmp_path: Path) -> No
         gc.collect()
     identity = ProcessIdentity(pid, start_time_s(pid), "")
     os.kill(pid, signal.SIGKILL)
-    assert wait_gone([identity], timeout_s=30) == []
+    assert wait_state([identity], ProcessState.GONE, timeout_s=30) == []
     assert [one for one in warned if one.category is ResourceWarning] == []
 
 
