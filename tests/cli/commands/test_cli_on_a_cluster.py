@@ -103,6 +103,17 @@ def test_a_dump_loads_into_another_prefix_with_all_bytes_and_siblings(kvctl: Com
     assert sorted(each["value"] for each in lines["dst:2"]["siblings"]) == ["a", "b"]
 
 
+def test_a_dry_run_takes_a_link_that_loses_everything_for_cut(kvctl: Command) -> None:
+    foreseen = []
+    for effect in ("--drop", "--loss=100%"):
+        kvctl("link", "n2<>n3", effect)
+        foreseen.append(kvctl("isolate", "n1", "--dry-run", "-o", "json").document["sides"])
+        kvctl("heal")
+    kvctl("wait", "ready")
+    assert len(foreseen[0]) == 3
+    assert foreseen[1] == foreseen[0]
+
+
 def test_who_holds_hints_back_is_told_so_even_if_there_are_none(kvctl: Command) -> None:
     held, released = (kvctl("hints", word, "-o", "table").stderr for word in ("hold", "release"))
     assert held == "no hints.\ndelivery is held until kvctl hints release.\n"

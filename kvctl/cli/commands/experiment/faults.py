@@ -214,7 +214,7 @@ def foresee(run: Invocation, links: Iterable[Link]) -> None:
     """Print what each side could still do if these links were cut; cuts nothing."""
     config, cluster = run.open_cluster()[1], run.cluster()
     status = cluster.status(timeout_s=run.request_timeout_s)
-    cut = {link for fault in cluster.faults() if fault.drop for link in fault.links}
+    cut = {link for fault in cluster.faults() if fault.cuts for link in fault.links}
     serving = [node.id for node in status.nodes if node.state == "up"]
     with run.connect() as client:
         ring = client.describe().ring
