@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 import psutil
 
 from kvctl.cluster.autoscale.law import Sample, ServerLoad
+from kvctl.cluster.observe.changes import newest_of
 from kvctl.cluster.observe.facts import UP, ClusterStatus
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import NodeSnapshot
@@ -45,7 +46,7 @@ class Sampler:
         """
         names = {node.id for node in status.nodes}
         ours = [name for name in added if name in names]
-        newest = max(changes.values(), key=lambda answer: answer.epoch, default=None)
+        newest = newest_of(changes)
         known = names if newest is None else newest.members  # all, while no node answers
         members = [node for node in status.nodes if node.id in known]
         is_first = not self._before

@@ -96,8 +96,8 @@ class Members:
             self._give_up_blockers(wanted, timeout_s)
         is_told = False
         for _ in looks(timeout_s, every_s=LOOK_INTERVAL_S):
-            with self._held() as held, self._nodes() as nodes:
-                if not _is_changing(nodes):
+            with self._held() as held:
+                if self.changes().phase == "stable":
                     return self._begin_now(held, wanted, version, timeout_s)
             if not is_told:
                 self._caller.notify("another change of the members is under way; this one waits.")
@@ -242,11 +242,6 @@ class Members:
         self._caller.notify(
             f"given up for good: {', '.join(names)}. If this command fails now, repeat it."
         )
-
-
-def _is_changing(nodes: NodeCommands) -> bool:
-    """Whether a change is under way. Raises `ClusterUnreachableError`."""
-    return changes_document(nodes.ask_all(CHANGES, NoArguments()), nodes.names).phase != "stable"
 
 
 def _heard(nodes: NodeCommands) -> dict[str, ChangesAnswer]:
