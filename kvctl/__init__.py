@@ -46,17 +46,15 @@ if TYPE_CHECKING:
         WrongContextError,
     )
 
-_NAMES_OF = {
-    "kvctl.client": "Client connect",
-    "kvctl.cluster.cluster": "Cluster",
-    "kvctl.cluster.home": "Home",
-    "kvctl.errors": "ClusterNotFoundError ClusterUnreachableError ConflictError ContradictionError "
-    "KvctlError LockedError NodeStartError WaitTimeoutError",
-    "kvctl_node": "__version__",
-    "kvctl_node.errors": "ConfigError IndeterminateError InvalidRequestError OpenFilesError "
-    "OverloadedError StoreError TooLargeError UnavailableError WrongContextError",
-}
-_HOME_OF = {name: module for module, names in _NAMES_OF.items() for name in names.split()}
+_MODULES = (
+    "kvctl_node",
+    "kvctl_node.errors",
+    "kvctl.errors",
+    "kvctl.client",
+    "kvctl.cluster.home",
+    "kvctl.cluster.cluster",
+)
+"""Where the names are looked for. Each module imports those before it anyway."""
 
 __all__ = [
     "Client",
@@ -85,13 +83,12 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    home = _HOME_OF.get(name)
-    if home is None:
+    if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value = getattr(import_module(home), name)
-    globals()[name] = value
+    home = next(module for module in map(import_module, _MODULES) if hasattr(module, name))
+    value = globals()[name] = getattr(home, name)
     return value
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *_HOME_OF})
+    return sorted({*globals(), *__all__})
