@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from kvctl.output.text.name_lists import split_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import no_such_center
 from kvctl_node.errors import InvalidRequestError
@@ -31,6 +32,15 @@ def nodes_meant(centers: Mapping[str, Sequence[str]], words: Iterable[str]) -> l
             meant = _nodes_of(centers, word.removeprefix(CENTER_MARK))
         names.update(dict.fromkeys(meant))
     return list(names)
+
+
+def chosen_nodes(config: ClusterConfig, words: Iterable[str]) -> tuple[str, ...]:
+    """The named nodes of a cluster, each once; all if none is named. `n1,n2` names two.
+
+    Raises `ConfigError`, `InvalidRequestError`.
+    """
+    names = nodes_meant(nodes_by_center(config), split_list(words))
+    return tuple(config.node(name).name for name in names) or config.names
 
 
 def check_names(names: Sequence[str], given: Iterable[str]) -> None:

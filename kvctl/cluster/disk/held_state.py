@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from kvctl.cluster.disk.locking import Caller
 from kvctl.cluster.disk.run_state import ClusterRun, NodeRun, Registry
-from kvctl.cluster.node_names import nodes_by_center, nodes_meant
+from kvctl.cluster.node_names import chosen_nodes
 from kvctl.cluster.observe.ask_nodes import AdminConnections, Snapshots
 from kvctl.cluster.observe.status import locate
 from kvctl.cluster.processes.node_processes import (
@@ -29,7 +29,6 @@ from kvctl.cluster.processes.node_processes import (
 )
 from kvctl.cluster.processes.spawn import replace_deferred
 from kvctl.cluster_directory import ClusterDirectory
-from kvctl.output.text.name_lists import split_list
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError, OpenFilesError
@@ -69,13 +68,8 @@ class HeldState:
         self.config = self.directory.save(config)
 
     def chosen(self, wanted: Sequence[str]) -> tuple[str, ...]:
-        """The named nodes, without repetition; all if none is named. `n1,n2` names two, `@b`
-        those of a data center. Raises `ConfigError`, `InvalidRequestError`.
-        """
-        names = nodes_meant(nodes_by_center(self.config), split_list(wanted))
-        for name in names:
-            self.config.node(name)
-        return tuple(names) or self.config.names
+        """The nodes that these words name. Raises as `chosen_nodes`."""
+        return chosen_nodes(self.config, wanted)
 
     def processes(self, names: Iterable[str] | None = None) -> dict[str, ProcessIdentity]:
         """The living processes of the named nodes (default: all)."""

@@ -7,13 +7,13 @@ the files loses nothing over restarts and rotations (`kvctl.output.text.rotated_
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
 from operator import attrgetter
 
+from kvctl.cluster.node_names import chosen_nodes
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.output.text.rotated_lines import RotatedLines, lines_in
-from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_directory import EVENT_FILE
 from kvctl_node.protocol.events import NodeEvent, read_event
 
@@ -48,13 +48,8 @@ def stamped(lines: Iterable[bytes], at: str = "") -> Iterator[tuple[str, bytes]]
 class NodeFiles:
     """A file of each node that is meant; of nodes that join later, too."""
 
-    def __init__(
-        self,
-        directory: ClusterDirectory,
-        file: str,
-        meant: Callable[[ClusterConfig], Iterable[str]] = attrgetter("names"),
-    ) -> None:
-        """Raises `ClusterNotFoundError`, and what `meant` raises."""
+    def __init__(self, directory: ClusterDirectory, file: str, meant: Sequence[str] = ()) -> None:
+        """`meant`: as for `chosen_nodes`. Raises what that does, and `ClusterNotFoundError`."""
         self._directory, self._file, self._meant = directory, file, meant
         self._looks_s = 0.0
         self.by_name: dict[str, RotatedLines] = {}
@@ -67,7 +62,7 @@ class NodeFiles:
         if time.monotonic() < self._looks_s:
             return
         self._looks_s = time.monotonic() + LOOK_EVERY_S
-        names = list(self._meant(self._directory.load()))
+        names = chosen_nodes(self._directory.load(), self._meant)
         for name in names:
             if name not in self.by_name:
                 self.by_name[name] = RotatedLines(self._directory.node(name) / self._file)

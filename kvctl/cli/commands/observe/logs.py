@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from datetime import UTC, datetime
 from heapq import merge
@@ -22,7 +22,6 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import among, known_nodes
 from kvctl.cli.parameters import Between, Names, Seconds
 from kvctl.client.request_builder import check_key
-from kvctl.cluster.node_names import nodes_by_center, nodes_meant
 from kvctl.cluster.observe.node_files import STAMP_LENGTH, NodeFiles, stamped
 from kvctl.dashboard.view.drawing.sequence_diagram import mermaid_diagram
 from kvctl.dashboard.view.drawing.space_time import clock_time
@@ -32,7 +31,6 @@ from kvctl.dashboard.view.questions.happened_before import SHIVIZ_PATTERN, key_o
 from kvctl.errors import ClusterNotFoundError
 from kvctl.output.terminal.output import DIAGRAMS, OutputFormat, one_line
 from kvctl.output.terminal.streams import pause_while_read
-from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_directory import EVENT_FILE, LOG_FILE
 from kvctl_node.config.unknown_names import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError
@@ -66,7 +64,7 @@ def logs(
       kvctl logs --tail 20
       kvctl logs --since 5m
     """
-    files = _files_of(run, nodes, LOG_FILE)
+    files = NodeFiles(run.open_cluster()[0], LOG_FILE, nodes)
     width = max(len(name) for name in files.by_name)
     begin = ""
     if since is not None:
@@ -120,7 +118,7 @@ def events(
             )
     if key is not None:
         check_key(key, run.open_cluster()[1].limits.key_bytes_max)
-    files = _files_of(run, node, EVENT_FILE)
+    files = NodeFiles(run.open_cluster()[0], EVENT_FILE, node)
     begin_ms = (time.time() - since) * 1000 if since is not None else 0
     is_brief = run.out.format is OutputFormat.TABLE and not kind
 
@@ -154,18 +152,6 @@ def _draw(run: Invocation, events: list[NodeEvent], nodes: list[str]) -> None:
         return
     run.out.content(shiviz_log(events, details).encode())
     run.out.note(f"ShiViz reads it with {SHIVIZ_PATTERN}")
-
-
-def _files_of(run: Invocation, wanted: Sequence[str], file: str) -> NodeFiles:
-    """Of the nodes that are meant, all if none is named. Raises for a name nobody has."""
-
-    def meant(config: ClusterConfig) -> Sequence[str]:
-        named = nodes_meant(nodes_by_center(config), wanted)
-        for name in named:
-            config.node(name)
-        return named or config.names
-
-    return NodeFiles(run.open_cluster()[0], file, meant)
 
 
 def _lines_of(
