@@ -11,6 +11,8 @@ from contextlib import ExitStack
 import psutil
 import pytest
 import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.gateway.settings import GatewaySettings
@@ -100,7 +102,7 @@ def test_a_crowd_of_strangers_reads_nothing_and_writes_nothing(
         assert stranger.recv(200) == b"-ERR Protocol error: this is not a web server.\r\n"
         assert client.get("mine") == b"kept"
     with pytest.raises(redis.AuthenticationError):
-        redis.Redis(port=port).get("mine")
+        redis.Redis(port=port, retry=Retry(NoBackoff(), 0)).get("mine")
 
 
 @pytest.mark.skipif(not shutil.which("redis-cli"), reason="redis-cli is not installed")

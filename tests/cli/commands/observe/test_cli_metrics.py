@@ -215,9 +215,10 @@ def test_pages_of_other_sites_and_bad_requests_learn_nothing(
         assert "400" in stranger.makefile().read()
     assert allow_connections(2 * CROWD, 100) == 2 * CROWD
     with ExitStack() as crowd:
-        for _ in range(CROWD):
-            crowd.enter_context(socket.create_connection(server.server_address[:2]))
-        assert fetch(server)[1] == "secret"
+        for _ in range(CROWD // 50):  # who finds the backlog full tries again only after a second
+            for _ in range(50):
+                crowd.enter_context(socket.create_connection(server.server_address[:2]))
+            assert fetch(server)[1] == "secret"
     assert capfd.readouterr().err == ""
 
 
