@@ -31,20 +31,20 @@ def records(command: Command, cluster: Cluster) -> dict[str, Any]:
 
 
 def test_a_backup_fills_any_cluster_with_what_was_there(
-    three_nodes: Cluster,
+    two_nodes: Cluster,
     kvctl_command: Command,
     monkeypatch: pytest.MonkeyPatch,
     tmp_path: Path,
 ) -> None:
-    monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
-    with three_nodes.client() as client:
+    monkeypatch.setenv("KVCTL_HOME", str(two_nodes.home))
+    with two_nodes.client() as client:
         for number in range(200):
             client.put(f"k{number}", b"\xff%d" % number)
         client.put("torn", "red", blind=True)
         client.put("torn", "blue", blind=True)
         client.delete("gone")
-        before = records(kvctl_command, three_nodes)
-        dump_before = kvctl_command("dump", "--sort", "-c", three_nodes.name).stdout
+        before = records(kvctl_command, two_nodes)
+        dump_before = kvctl_command("dump", "--sort", "-c", two_nodes.name).stdout
         assert len(before["torn"]) == 2
         place = tmp_path / "new" / "backup"
         said = kvctl_command("backup", str(place), "-o", "json").document
@@ -54,7 +54,7 @@ def test_a_backup_fills_any_cluster_with_what_was_there(
         client.put("k1", "changed")
         client.delete("k2")
         client.put("later", "new")
-        changed = records(kvctl_command, three_nodes)
+        changed = records(kvctl_command, two_nodes)
 
         broken = tmp_path / "broken"
         shutil.copytree(place, broken)
@@ -70,10 +70,10 @@ def test_a_backup_fills_any_cluster_with_what_was_there(
             outcome = kvctl_command("restore", str(directory), *options)
             assert outcome.code == 2
             assert reason in outcome.stderr
-        assert records(kvctl_command, three_nodes) == changed
+        assert records(kvctl_command, two_nodes) == changed
 
         assert kvctl_command("restore", str(place), "--replace").code == 0
-        assert records(kvctl_command, three_nodes) == before
+        assert records(kvctl_command, two_nodes) == before
 
     with Cluster(nodes=1) as other:
         monkeypatch.setenv("KVCTL_HOME", str(other.home))

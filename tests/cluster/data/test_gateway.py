@@ -29,15 +29,15 @@ AUTH = b"*2\r\n$4\r\nAUTH\r\n$8\r\na secret\r\n"
 
 
 @pytest.fixture(scope="module")
-def port(three_nodes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
+def port(two_nodes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
     """Of a gateway that asks for the password."""
     secret = tmp_path_factory.mktemp("gateway") / "password"
     secret.write_text(f"{PASSWORD}\n")
     [free] = free_ports(1)
-    three_nodes.set_gateway(GatewaySettings(port=free, password_file=str(secret)))
+    two_nodes.set_gateway(GatewaySettings(port=free, password_file=str(secret)))
     yield free
-    three_nodes.set_gateway(None)
-    assert find_gateway(three_nodes.directory.path) == []
+    two_nodes.set_gateway(None)
+    assert find_gateway(two_nodes.directory.path) == []
 
 
 @pytest.fixture
@@ -63,9 +63,9 @@ def test_clients_of_redis_work_unchanged(client: redis.Redis) -> None:
 
 
 def test_siblings_are_refused_until_they_are_resolved(
-    three_nodes: Cluster, client: redis.Redis
+    two_nodes: Cluster, client: redis.Redis
 ) -> None:
-    with three_nodes.client() as other:
+    with two_nodes.client() as other:
         other.put("seat", "red", blind=True)
         other.put("seat", "blue", blind=True)
         with pytest.raises(redis.ResponseError, match="CONFLICT seat has 2 siblings"):
@@ -116,23 +116,23 @@ def test_redis_cli_works_and_is_told_what_is_refused(port: int) -> None:
 
 
 def test_a_port_that_is_taken_is_named_and_the_gateway_stays_where_it_was(
-    three_nodes: Cluster, port: int
+    two_nodes: Cluster, port: int
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         taken = listener.getsockname()[1]
         with pytest.raises(PortTakenError, match=str(taken)):
-            three_nodes.set_gateway(GatewaySettings(port=taken))
+            two_nodes.set_gateway(GatewaySettings(port=taken))
     assert redis.Redis(port=port, password=PASSWORD).ping()
 
 
 def test_a_gateway_that_died_is_missed_by_doctor_and_brought_back_by_up(
-    three_nodes: Cluster, port: int, client: redis.Redis
+    two_nodes: Cluster, port: int, client: redis.Redis
 ) -> None:
     client.set("before", "its end")
-    [process] = find_gateway(three_nodes.directory.path)
+    [process] = find_gateway(two_nodes.directory.path)
     killed = psutil.Process(process.pid)
     killed.kill()
     killed.wait()
-    assert any("the gateway" in one.message for one in Home(three_nodes.home).doctor())
-    assert three_nodes.up().warnings == ()
+    assert any("the gateway" in one.message for one in Home(two_nodes.home).doctor())
+    assert two_nodes.up().warnings == ()
     assert redis.Redis(port=port, password=PASSWORD).get("before") == b"its end"

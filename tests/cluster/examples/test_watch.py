@@ -8,13 +8,14 @@ import pytest
 
 from kvctl.cli.commands.observe.watch import ChangeFeed, parse_position
 from kvctl.cluster.cluster import Cluster
-from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec
+from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 
 FLOOD = 500
 CONFIG = ClusterConfig(
-    nodes=tuple(NodeSpec(name) for name in ("n1", "n2", "n3")),
+    nodes=tuple(NodeSpec(name) for name in ("n1", "n2")),
+    quorum=QuorumConfig(2, 2, 2),
     limits=LimitsConfig(writes_told_per_s=0),
 )
 
@@ -62,10 +63,10 @@ def test_every_write_is_told_once_over_restarts_of_nodes_and_watches(
     plain = command("watch", "--after", after, "--limit", "3", "-o", "plain").text
     assert plain == "put\tuser:1\talice\ndel\tk7\t\nput\tuser:2\t\\tbob\n"
 
-    lost = command("watch", "--after", "n1:0:9,n2:1:1,n3:1:1", "--limit", "1")
+    lost = command("watch", "--after", "n1:0:9,n2:1:1", "--limit", "1")
     assert (lost.code, lost.text) == (1, "")
     assert "some events of n1 are gone" in lost.stderr
-    lost = command("watch", "--after", "n1:99:1,n2:1:1,n3:1:1", "--limit", "1")
+    lost = command("watch", "--after", "n1:99:1,n2:1:1", "--limit", "1")
     assert (lost.code, lost.text) == (1, "")
     assert "n1 has not come as far" in lost.stderr
 

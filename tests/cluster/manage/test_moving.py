@@ -63,13 +63,13 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
 
 
 def test_the_disk_of_a_lost_node_is_kept_though_it_was_started_again() -> None:
-    with kvctl.Cluster(config=quick(UpOptions(nodes=4))) as cluster:
+    with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
         directory = cluster.directory
         with hold(directory, Caller()) as held, NodeCommands(directory, held.config) as nodes:
-            declare_lost(held, nodes, ["n4"], timeout_s=30)  # and the command was killed
-        cluster.start("n4")
-        cluster.remove_node("n4")
-        assert (directory.path / "removed" / "n4.1").exists()
+            declare_lost(held, nodes, ["n3"], timeout_s=30)  # and the command was killed
+        cluster.start("n3")
+        cluster.remove_node("n3")
+        assert (directory.path / "removed" / "n3.1").exists()
 
 
 def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() -> None:
