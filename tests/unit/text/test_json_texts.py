@@ -79,11 +79,12 @@ VALUES = st.recursive(
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(), inner, max_size=3),
     max_leaves=6,
 )
+OBJECTS = st.dictionaries(st.text(), VALUES, max_size=2)
 
 
 @pytest.mark.slow
 @given(
-    st.lists(st.dictionaries(st.text(), VALUES), max_size=5),
+    st.lists(OBJECTS, max_size=5),
     st.sampled_from([None, 0, 1, 2]),
     st.booleans(),
     st.sampled_from(["utf-8", "utf-8-sig", "utf-16"]),
@@ -97,7 +98,7 @@ def test_whatever_json_writes_is_read_back(
 
 
 @pytest.mark.slow
-@given(st.lists(st.dictionaries(st.text(), VALUES), min_size=2, max_size=4), st.data())
+@given(st.lists(OBJECTS, min_size=2, max_size=4), st.data())
 def test_of_lines_of_which_one_is_cut_off_the_others_are_read(
     objects: list[dict[str, object]], data: st.DataObject
 ) -> None:

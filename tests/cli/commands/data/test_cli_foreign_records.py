@@ -15,7 +15,7 @@ from tests.cli.fake_client import FakeClient
 
 
 def test_one_record_that_cannot_be_read_is_one_refusal(kvctl: Command, store: FakeClient) -> None:
-    deep = b"[" * 1_000_000 + b"]" * 1_000_000
+    deep = b"[" * 300_000 + b"]" * 300_000  # more levels than a stack of 8 MiB has room for
     lines = (
         b'{"key":"a","value":"1"}\n'
         b'{"key":"deep","value":"1","more":' + deep + b"}\n" + deep + b"\n"
