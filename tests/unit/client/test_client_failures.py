@@ -185,24 +185,19 @@ def test_an_overwrite_that_a_dead_node_may_have_forwarded_expires_before_its_ret
     assert (unanswered.deadline_ms <= time.time() * 1000) == waits
 
 
-def test_refusals_that_come_together_have_a_put_sent_again_once(cluster: ScriptedCluster) -> None:
+@pytest.mark.parametrize(
+    ("refusal", "goes_on"), [(FailureKind.NOT_OWNER, True), (FailureKind.UNAVAILABLE, False)]
+)
+def test_a_put_that_is_refused_while_it_is_queued_again_is_sent_once_or_not_at_all(
+    cluster: ScriptedCluster, refusal: FailureKind, goes_on: bool
+) -> None:
     loop, builder = cluster.parts()
     pending = builder.put("k", b"v", builder.put_terms(via="n1"))
     loop.submit(pending)  # as if an earlier refusal had queued it again
-    connection, refusal = loop.router.connections["n1"], FailureKind.NOT_OWNER
+    connection = loop.router.connections["n1"]
     loop._take(connection, pending.request.id, Failed(pending.request.id, refusal, ""), 0.0)
-    assert connection.unsent == [pending]
-    assert pending.may_forward
-
-
-def test_a_put_that_fails_while_it_is_queued_again_is_not_sent(cluster: ScriptedCluster) -> None:
-    loop, builder = cluster.parts()
-    pending = builder.put("k", b"v", builder.put_terms(via="n1"))
-    loop.submit(pending)  # as if an earlier refusal had queued it again
-    connection, refusal = loop.router.connections["n1"], FailureKind.UNAVAILABLE
-    loop._take(connection, pending.request.id, Failed(pending.request.id, refusal, ""), 0.0)
-    assert pending.done
-    assert not connection.unsent
+    assert connection.unsent == [pending] * goes_on
+    assert (pending.may_forward, pending.done) == (goes_on, not goes_on)
 
 
 @pytest.mark.slow
