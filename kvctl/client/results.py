@@ -70,18 +70,6 @@ def encode_value(value: bytes | None) -> tuple[str | None, str]:
 class GetResult:
     """All current versions of one key, as a read quorum knows them."""
 
-    __slots__ = (
-        "_cluster_id",
-        "_content",
-        "_live",
-        "_stored",
-        "coordinator",
-        "degraded",
-        "explanation",
-        "key",
-        "replied",
-    )
-
     def __init__(
         self,
         key: bytes,
@@ -198,8 +186,6 @@ class GetResult:
 
 class KeyOnly(GetResult):
     """An entry of a scan that asked for keys only: found, without its versions."""
-
-    __slots__ = ()
 
     @property
     def found(self) -> bool:
