@@ -5,9 +5,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -16,6 +13,7 @@ import pytest
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.home import Home
 from kvctl.errors import NodeStartError
+from tests.cli.cli_run import Command
 
 Eventually = Callable[[Callable[[], object]], None]
 
@@ -27,7 +25,7 @@ def flip(path: Path, place: int) -> None:
 
 
 def test_a_damaged_database_is_said_wherever_one_looks_and_the_way_out_works(
-    two_nodes: Cluster, eventually: Eventually
+    two_nodes: Cluster, eventually: Eventually, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     expected = {f"k{number}": f"{number}" * 500 for number in range(200)}
     client = two_nodes.client()
@@ -45,12 +43,8 @@ def test_a_damaged_database_is_said_wherever_one_looks_and_the_way_out_works(
     assert way_out in seen.reason
     found = Home(two_nodes.home).doctor()
     assert [way_out in one.fix for one in found if one.kind == "ended_by_itself"] == [True]
-    subprocess.run(
-        [sys.executable, "-P", "-m", *way_out.split()],
-        env={**os.environ, "KVCTL_HOME": str(two_nodes.home)},
-        check=True,
-        capture_output=True,
-    )
+    monkeypatch.setenv("KVCTL_HOME", str(two_nodes.home))
+    assert Command(monkeypatch)(*way_out.split()[1:]).code == 0
     eventually(lambda: not client.status("n1").rebuilding)
     two_nodes.kill("n2")
     for key, value in expected.items():
