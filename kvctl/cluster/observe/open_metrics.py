@@ -108,7 +108,7 @@ stale_requests           counter Requests of peers not acted on, being past thei
 uptime_seconds           gauge   How long the node has run.
 cpu_seconds              counter Processor time of the node.
 resident_bytes           gauge   Memory of the node.
-huge_page_bytes          gauge   Memory of the node in large pages, when it was last gone through.
+huge_page_bytes          gauge   Always 0: nodes before 0.3.0 moved their heap to large pages.
 turns                    counter Turns of the node's loop.
 messages_received        counter Messages received, by socket.
 messages_sent            counter Messages sent, by socket; to clients, one may answer several.

@@ -223,7 +223,7 @@ class NodeSnapshot(Readable, msgspec.Struct, kw_only=True):
     rss_bytes: int = 0
     """Resident memory."""
     huge_page_bytes: int = 0
-    """Memory in large pages, when it was last looked at."""
+    """Always 0: nodes before 0.3.0 moved their heap to large pages."""
     turns: int = 0
     """Turns of its loop."""
     transport: TransportSnapshot = TransportSnapshot()

@@ -11,8 +11,8 @@ One turn of a node, and the file of each step:
 4. One commit makes the turn durable. If it fails, nothing is sent and the process ends.
 5. `logs/event_log` writes and publishes the events, and `sockets/zmq_transport` sends one frame to
    each destination.
-6. The storage engine gets a bounded time for its housekeeping. `garbage_schedule` and `huge_pages`
-   keep the heap in order.
+6. The storage engine gets a bounded time for its housekeeping. `garbage_schedule` collects
+   garbage between turns.
 
 Around the loop: `open_files` raises the limit of open files at the start. `directory_watch` ends a
 node whose directory was removed or moved. `stop_signal` is SIGTERM. `boot_id` tells a restarted

@@ -25,7 +25,6 @@ from kvctl_node.membership.identity import mark_clean_stop
 from kvctl_node.ports import Clock, StorageEngine
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.runtime.garbage_schedule import GarbageSchedule
-from kvctl_node.runtime.huge_pages import HugePages
 from kvctl_node.runtime.logs.event_log import EventLog
 from kvctl_node.runtime.process_stats import resident_bytes
 from kvctl_node.runtime.sockets.zmq_transport import ZmqTransport
@@ -60,7 +59,6 @@ class EventLoop:
         self._journal = journal
         self._clock = clock
         self._garbage = GarbageSchedule()
-        self._huge_pages = HugePages()
         self._started = self._turn_began = clock.now()
 
     def run(self, stop: StopSignal) -> None:
@@ -76,7 +74,6 @@ class EventLoop:
                 idle = not self.turn(self.wait_ms())
                 if self._core.timers.has_looked:
                     self._garbage.after_turn(idle=idle)
-                    self._huge_pages.after_turn()
             self._transport.unwatch(stop.descriptor)
             self.finish()
         finally:
@@ -152,6 +149,5 @@ class EventLoop:
         snapshot.uptime_s = round(uptime_s, 3)
         snapshot.cpu_s = round(time.process_time(), 3)
         snapshot.rss_bytes = resident_bytes()
-        snapshot.huge_page_bytes = self._huge_pages.bytes
         snapshot.turns = self.turns
         snapshot.transport = self._transport.snapshot()

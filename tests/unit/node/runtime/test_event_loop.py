@@ -243,12 +243,6 @@ def test_the_figures_of_the_process_are_plausible(rig: Rig) -> None:
 def test_a_running_loop_keeps_the_process_in_order_when_it_looks_at_the_timers(
     monkeypatch: pytest.MonkeyPatch, frames: list[PeerFrame], looked_after: int
 ) -> None:
-    class Pages:
-        bytes = 7
-
-        def after_turn(self) -> None:
-            trace.append("pages")
-
     class Garbage:
         def begin(self) -> None:
             trace.append("begin")
@@ -260,7 +254,6 @@ def test_a_running_loop_keeps_the_process_in_order_when_it_looks_at_the_timers(
         def end(self) -> None:
             trace.append("end")
 
-    monkeypatch.setattr(event_loop, "HugePages", Pages)
     monkeypatch.setattr(event_loop, "GarbageSchedule", Garbage)
     rig = Rig()
     trace = rig.trace
@@ -275,6 +268,5 @@ def test_a_running_loop_keeps_the_process_in_order_when_it_looks_at_the_timers(
         turns = itertools.count(0)  # the start has a turn of its own
         monkeypatch.setattr(rig.transport, "receive", stop_in_the_third)
         rig.loop.run(stop)
-    assert trace.count("pages") == trace.count("garbage") == looked_after
+    assert trace.count("garbage") == looked_after
     assert (trace.count("begin"), trace.count("end")) == (1, 1)
-    assert snapshot_of(rig).huge_page_bytes == 7
