@@ -37,7 +37,7 @@ from kvctl_node.replication.filling.disk_screening import DiskScreening
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica import copies as replica
 from kvctl_node.replication.replica import corrections
-from kvctl_node.replication.replica.copies import Minted, Replica
+from kvctl_node.replication.replica.copies import Replica
 from kvctl_node.replication.replica.doubted_copies import DoubtedCopies
 from kvctl_node.replication.replica.service import ReplicaService
 from kvctl_node.requests import slots
@@ -98,25 +98,16 @@ def context_widened_around_an_existing_dot(patch: pytest.MonkeyPatch) -> None:
 
 def delete_drops_the_row(patch: pytest.MonkeyPatch) -> None:
     """A tombstone is not stored; the key is removed instead."""
-    apply, mint = Replica.apply, Replica.store_minted
+    store = Replica.store
 
-    def drop_if_deleted(self: Replica, partition: int, key: bytes, record: Record) -> None:
-        if decode_object(record.content).deleted:
+    def store_and_drop(self: Replica, partition: int, key: bytes, *rest: Any) -> None:
+        store(self, partition, key, *rest)
+        _, record, stored = rest
+        if stored.deleted:
             self.storage.drop(partition, key)
             self.merkle.on_change(partition, key, record, None)
 
-    def apply_and_drop(self: Replica, partition: int, key: bytes, *rest: bytes) -> Record:
-        record = apply(self, partition, key, *rest)
-        drop_if_deleted(self, partition, key, record)
-        return record
-
-    def mint_and_drop(self: Replica, partition: int, key: bytes, *rest: Any) -> Minted:
-        minted = mint(self, partition, key, *rest)
-        drop_if_deleted(self, partition, key, minted.record)
-        return minted
-
-    patch.setattr(Replica, "apply", apply_and_drop)
-    patch.setattr(Replica, "store_minted", mint_and_drop)
+    patch.setattr(Replica, "store", store_and_drop)
 
 
 def write_quorum_counts_a_node_twice(patch: pytest.MonkeyPatch) -> None:

@@ -51,7 +51,7 @@ def outsider_of(cluster, key):
 
 def store(cluster, name, key, content):
     """Put an object on one node's disk, past the network."""
-    cluster.node(name).parts.replica.apply(*place_of(cluster, key), content, b"", b"")
+    cluster.node(name).parts.replica.apply(*place_of(cluster, key), content, b"")
 
 
 def damage(cluster, name, *keys):

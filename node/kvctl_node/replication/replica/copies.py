@@ -42,6 +42,7 @@ from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.ports import Record, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientPut
+from kvctl_node.protocol.peer_messages import ObjectPut
 from kvctl_node.replication.replica.conflicts import Conflicts
 from kvctl_node.replication.replica.doubted_copies import DoubtedCopies
 from kvctl_node.replication.replica.forgotten import note_full_clock
@@ -139,35 +140,22 @@ class Replica:
         except CorruptRecordError:
             return None
 
-    def apply(
-        self,
-        partition: int,
-        key: bytes,
-        content: bytes,
-        recent: bytes,
-        base: bytes = b"",
-        base_recent: int = 0,
-    ) -> Record:
+    def apply(self, partition: int, key: bytes, content: bytes, recent: bytes) -> Record:
         """Merge another replica's object into the copy; returns the copy as it is now.
 
-        A copy whose digest is `base` is in the very state that the coordinator's put started from,
-        so the put's result is taken as it is; and so are the requests it remembers, if theirs is
-        `base_recent`. Raises `ProtocolError` on bytes that are no object.
+        Raises `ProtocolError` on bytes that are no object.
         """
         local = self.read_or_lose(partition, key)
-        return self.merge_into(local, partition, key, content, recent, base, base_recent)
+        return self.merge_into(local, partition, (key, content, recent, b"", 0))
 
-    def merge_into(
-        self,
-        local: Record | None,
-        partition: int,
-        key: bytes,
-        content: bytes,
-        recent: bytes,
-        base: bytes,
-        base_recent: int,
-    ) -> Record:
-        """`apply`, for a caller that has just read the copy: `local`."""
+    def merge_into(self, local: Record | None, partition: int, put: ObjectPut) -> Record:
+        """`apply`, for a caller that has just read the copy: `local`. HOT PATH.
+
+        A copy whose digest is the put's `base` is in the very state that the coordinator started
+        from, so the put's result is taken as it is; and so are the requests it remembers, if theirs
+        is `base_recent`.
+        """
+        key, content, recent, base, base_recent = put
         if local is None:
             decode_recent(recent)
             merged, record = decode_object(content), Record(content, digest_of(content), recent)

@@ -34,7 +34,7 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.replica.copies import Replica
+from kvctl_node.replication.replica.copies import NO_COPY, Replica
 from kvctl_node.replication.replica.key_range import read_range
 from kvctl_node.replication.replica.new_copies import apply_new, may_be_held
 
@@ -91,14 +91,9 @@ class ReplicaService:
             self.refuse(sender, message.id, FailureKind.OVERLOADED, "has no room for hints")
             return
         partition = self._ring.map.partition_of(key)
-        content, recent = message.content, message.recent
-        put = (key, content, recent, message.base, message.base_recent)
-        testimony = None
-        if message.report:
-            testimony = self._apply_and_report(partition, *put)
-        else:
-            self._replica.apply(partition, *put)
-        if testimony is None:
+        put = (key, message.content, message.recent, message.base, message.base_recent)
+        testimony = self._merge(partition, put)
+        if testimony is None or not message.report:
             self._outbox.send(sender, ReplicaPutAck(message.id))
         else:
             self._outbox.send(sender, ReplicaPutReport(message.id, *testimony))
@@ -127,7 +122,7 @@ class ReplicaService:
             first, end = end, end + len(message.puts)
             excepted: list[int] = []
             for at in filterfalse(new.__contains__, range(first, end)):
-                testimony = self._apply_and_report(placed.partitions[at], *puts[at])
+                testimony = self._merge(placed.partitions[at], puts[at])
                 if testimony is not None and message.report:
                     excepted.append(at - first)
                     self._outbox.send(sender, ReplicaPutReport(message.id, *testimony, at - first))
@@ -172,25 +167,17 @@ class ReplicaService:
             return True
         return False
 
-    def _apply_and_report(
-        self,
-        partition: int,
-        key: bytes,
-        content: bytes,
-        recent: bytes,
-        base: bytes,
-        base_recent: int,
-    ) -> Testimony | None:
-        """Merge; if the copy was not the one the put was built on, say what it was."""
-        replica = self._replica
+    def _merge(self, partition: int, put: ObjectPut) -> Testimony | None:
+        """Merge; if the copy was not the one the put was built on, say what it was. HOT PATH."""
+        replica, (key, content, recent, base, _) = self._replica, put
         record, counts = replica.witness(partition, key)
-        held = b"" if record is None else record.digest
-        testimony = None if counts and held == base else testimony_of(record, counts=counts)
         if record is None and not counts:  # and perhaps damaged
             replica.apply(partition, key, content, recent)
         else:
-            replica.merge_into(record, partition, key, content, recent, base, base_recent)
-        return testimony
+            replica.merge_into(record, partition, put)
+        if counts and (record or NO_COPY).digest == base:
+            return None
+        return testimony_of(record, counts=counts)
 
     def on_handoff_put(self, sender: str, message: HandoffPut, now: Instant) -> None:
         """A write that this node has missed: merge it, and acknowledge once this turn is durable.
