@@ -25,8 +25,8 @@ DeCandia et al., "Dynamo", SOSP 2007, section 4.7, for their use in anti-entropy
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections import defaultdict, deque
+from collections.abc import Iterable, Sequence
 
 import mmh3
 
@@ -39,9 +39,7 @@ HASH_BYTES = 16
 SLICE_BYTES_MAX = 1024 * 1024
 """Content read by one slice of a build, at most, after its first record."""
 
-_NO_LEAVES = [0] * LEAVES_PER_PARTITION
 _NOWHERE = Position(-1, b"")
-_EMPTY_HASH = bytes(HASH_BYTES)
 _DAMAGED_HASH = b"\xff" * HASH_BYTES
 _hash_of = mmh3.mmh3_x64_128_uintdigest
 
@@ -51,7 +49,7 @@ class PartitionLeaves:
 
     def __init__(self) -> None:
         # One integer for each leaf, and a list: nothing else in Python takes a XOR as quickly.
-        self.leaves = _NO_LEAVES.copy()
+        self.leaves = [0] * LEAVES_PER_PARTITION
         self.keys = 0
         self.deletes = 0
         """How many of the keys are deleted ones, which are remembered."""
@@ -81,6 +79,10 @@ class PartitionLeaves:
         self.sum ^= change
 
 
+_EMPTY = PartitionLeaves()
+"""Never changed."""
+
+
 class MerkleTree:
     """The leaves of all partitions a node holds anything of."""
 
@@ -90,10 +92,9 @@ class MerkleTree:
         """Partitions whose records cannot all be read."""
         self.drifted: list[int] = []
         """Partitions that a rebuild found to differ from what their leaves said; for events."""
-        self._leaves: list[PartitionLeaves | None] = [None] * partitions
-        """By partition; None where nothing is held, or nothing is known."""
-        self._built = bytearray(partitions)
-        self._unbuilt = partitions
+        self._leaves: defaultdict[int, PartitionLeaves] = defaultdict(PartitionLeaves)
+        """Of the built partitions in which something is held, or was."""
+        self._unbuilt = set(range(partitions))
         self._queue: deque[tuple[int, int]] = deque()
         self._cursor = _NOWHERE
         """Where the build goes on; everything before it, within the range, was read."""
@@ -105,14 +106,8 @@ class MerkleTree:
 
     def on_change(self, partition: int, key: bytes, old: Record | None, new: Record | None) -> None:
         """A copy is replaced, made (`old` None) or dropped (`new` None), in this very turn."""
-        if old is not None and new is not None and old.digest == new.digest:
-            return
-        leaves = self._leaves[partition]
-        if leaves is not None:
-            leaves.swap(key, old, new)
-        elif self._built[partition]:
-            leaves = self._leaves[partition] = PartitionLeaves()
-            leaves.swap(key, old, new)
+        if partition not in self._unbuilt:
+            self._leaves[partition].swap(key, old, new)
         if partition == self._cursor.partition and key < self._cursor.key:
             self._draft.swap(key, old, new)
 
@@ -126,8 +121,6 @@ class MerkleTree:
         known, rows = self._leaves, zip(partitions, keys, hashes, records, strict=True)
         for partition, key, (_, second), record in rows:
             leaves = known[partition]
-            if leaves is None:
-                leaves = known[partition] = PartitionLeaves()
             change = _hash_of(record.digest + key)
             leaves.keys += 1
             leaves.deletes += is_deleted(record.content)
@@ -194,48 +187,38 @@ class MerkleTree:
             self._go_to(complete + 1)
 
     def _install(self, partition: int, read: PartitionLeaves) -> None:
-        draft = read if read.keys else None
-        if self._built[partition]:
-            before = self._leaves[partition]
-            if (before.leaves if before else _NO_LEAVES) != (draft.leaves if draft else _NO_LEAVES):
-                self.drifted.append(partition)
-        else:
-            self._built[partition] = 1
-            self._unbuilt -= 1
-        self._leaves[partition] = draft
+        before = self._leaves.pop(partition, _EMPTY)
+        if partition not in self._unbuilt and before.leaves != read.leaves:
+            self.drifted.append(partition)
+        if read.keys:
+            self._leaves[partition] = read
+        self._unbuilt -= {partition}  # unlike `discard`, it shrinks the set: lookups stay quick
         self.damaged.discard(partition)
 
     def _forget(self, partition: int) -> None:
-        self._leaves[partition] = None
-        if self._built[partition]:
-            self._built[partition] = 0
-            self._unbuilt += 1
+        self._leaves.pop(partition, None)
+        self._unbuilt.add(partition)
 
     # ------------------------------------------------------------ reading
 
     def is_ready(self, partitions: tuple[int, ...]) -> bool:
         """Whether every one of them was built, or is known to be damaged."""
-        if not self._unbuilt:
-            return True
-        return all(self._built[one] or one in self.damaged for one in partitions)
+        return not self._unbuilt or (self._unbuilt - self.damaged).isdisjoint(partitions)
 
     def is_empty(self, partition: int) -> bool:
         """Whether nothing is held of the partition, for certain."""
-        leaves = self._leaves[partition]
-        return bool(self._built[partition]) and (leaves is None or not leaves.keys)
+        return partition not in self._unbuilt and not self._leaves.get(partition, _EMPTY).keys
 
     def partition_hash(self, partition: int) -> bytes:
         """The XOR of the partition's leaves, 16 bytes; equal to no other while it is damaged."""
         if partition in self.damaged:
             return _DAMAGED_HASH
-        leaves = self._leaves[partition]
-        return _EMPTY_HASH if leaves is None else leaves.sum.to_bytes(HASH_BYTES, "little")
+        return self._leaves.get(partition, _EMPTY).sum.to_bytes(HASH_BYTES, "little")
 
     def leaf_bytes(self, partition: int) -> bytes:
         """The 64 leaves of a partition, 16 bytes each."""
-        leaves = self._leaves[partition]
-        of_leaves = _NO_LEAVES if leaves is None else leaves.leaves
-        return b"".join([leaf.to_bytes(HASH_BYTES, "little") for leaf in of_leaves])
+        leaves = self._leaves.get(partition, _EMPTY).leaves
+        return b"".join([leaf.to_bytes(HASH_BYTES, "little") for leaf in leaves])
 
     def content_bytes(self, partitions: tuple[int, ...]) -> int:
         """Bytes of keys and contents in these partitions: what a full copy would have to move."""
@@ -260,32 +243,26 @@ class MerkleTree:
         counts, is an upper bound: older records and marks of dropped copies stay in its tables for
         a while.
         """
-        built = sum([self._built[one] for one in partitions])
+        built = len(partitions) - len(self._unbuilt.intersection(partitions))
         if built == len(partitions):
             return self.undeleted_in(partitions)
         if not built:
             return stored
         return min(stored, round(self.undeleted_in(partitions) * len(partitions) / built))
 
-    def _held(self, partitions: Iterable[int]) -> Iterator[PartitionLeaves]:
+    def _held(self, partitions: Iterable[int]) -> Iterable[PartitionLeaves]:
         """The leaves of those of these partitions in which something is held."""
-        for partition in partitions:
-            leaves = self._leaves[partition]
-            if leaves is not None:
-                yield leaves
+        return filter(None, map(self._leaves.get, partitions))
 
     def check_invariants(self, storage: StorageEngine) -> None:
         """Assert that built partitions equal their recomputation; reads everything, for tests."""
-        assert self._unbuilt == self.partitions - sum(self._built)
-        assert all(
-            built or held is None for built, held in zip(self._built, self._leaves, strict=True)
-        )
+        assert self._unbuilt.isdisjoint(self._leaves)
         fresh = MerkleTree(self.partitions)
         fresh.read_again(0, self.partitions)
         while fresh.building:
             fresh.build_slice(storage, 1024)
         for partition in range(self.partitions):
-            if self._built[partition] and partition not in fresh.damaged:
+            if partition not in self._unbuilt and partition not in fresh.damaged:
                 assert self.partition_hash(partition) == fresh.partition_hash(partition)
                 assert self.leaf_bytes(partition) == fresh.leaf_bytes(partition)
                 assert self.content_bytes((partition,)) == fresh.content_bytes((partition,))
