@@ -3,8 +3,9 @@
 N follows the number of members in a small cluster, and the configuration follows the nodes.
 
 A removed node keeps running until enough others use the map without it. Before that, it may be the
-only node that knows the decision. A server that is to join stays while the nodes vote: they may
-yet take it in, and would then wait for it.
+only node that knows the decision. A server that is to join stays while a node says that they vote:
+they may yet take it in, and would then wait for it. If only a silent node knows of the vote, that
+can still happen. The nodes then take the change back after a minute.
 
 A member that left has handed over all its data, so its directory is deleted. A member that was
 declared lost may have the only copy of something, so its directory is set aside.

@@ -101,6 +101,8 @@ def _reasons(
         yield "its disk is new, and has no vote before most of the members admit it"
     elif answer.epoch < newest.epoch:
         yield f"it has not heard of epoch {newest.epoch} yet"
+    elif answer.voting:
+        yield "it waits for most of the members to vote on a change"
     for other in answers.values():
         if other.epoch == newest.epoch:
             yield from (why for why in other.waits if _concerned(why, newest) == name)

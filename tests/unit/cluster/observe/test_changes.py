@@ -39,6 +39,12 @@ def test_a_new_disk_without_a_vote_and_one_that_is_behind_are_named() -> None:
     assert "epoch 4" in blocked[1].why
 
 
+def test_a_vote_that_is_not_decided_is_pending() -> None:
+    document = changes_document({"n1": answer("n1"), "n2": answer("n2", voting=True)}, NAMES)
+    assert [one.node for one in document.blocked_by] == ["n2"]
+    assert not document.is_at_rest
+
+
 def test_whoever_is_silent_amid_a_change_is_named() -> None:
     answers = {"n1": answer("n1", phase="pending", pending=True), "n2": answer("n2")}
     document = changes_document(answers, NAMES)
