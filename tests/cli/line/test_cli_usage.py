@@ -88,6 +88,7 @@ def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
         ("get k --explain=yes", "--explain takes no value.", ""),
         ("get k --mode stric", "--mode is sloppy or strict, not 'stric'.", ""),
         ("get k -r 0", "-r takes a whole number from 1 on, not '0'.", ""),
+        ("lab --seed -1", "--seed takes a whole number from 0 to 1e+18, not '-1'.", ""),
         ("node add --count 999", "--count takes a whole number from 1 to 256, not '999'.", ""),
         ("up --capacity n1", "--capacity takes NODE=X,..., not 'n1'.", ""),
         (

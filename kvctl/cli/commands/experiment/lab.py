@@ -34,7 +34,7 @@ from kvctl_node.errors import InvalidRequestError
 
 STDIN = "-"
 RUNS = 300
-Seed = Annotated[int, "Of all chance in it."]
+Seed = Annotated[int, "Of all chance in it.", Between(0, 10**18)]
 _MESSAGES: Columns = {
     "FROM": "sender",
     "TO": "receiver",
