@@ -85,7 +85,7 @@ Imports go downward from folder to folder, and nothing in this package imports `
 
 from __future__ import annotations
 
-VERSION = __version__ = "0.3.0"
+VERSION = __version__ = "0.4.0"
 
 
 def is_later(version: str) -> bool:
