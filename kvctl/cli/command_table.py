@@ -24,69 +24,69 @@ class Entry(NamedTuple):
 
 _TABLE = """
 Clusters
-    up          manage.up             Start a cluster, making it first if there is none.
-    down        manage.up             Stop a cluster; its data stays unless --purge.
+    up          manage.up             Start a cluster, creating it if it does not exist.
+    down        manage.up             Stop a cluster; add --purge to delete its data.
     ls*         manage.up             List the clusters on this machine.
-    doctor      manage.up             Find what is left over or damaged, and mend it with --fix.
-    gateway     manage.gateway/       Let clients of Redis work with the cluster.
-    exec        manage.execute        Run a command with the cluster in its environment.
-    config      manage.config/        Check, show, change and explain settings.
+    doctor      manage.up             Diagnose leftover or corrupt state; --fix repairs it.
+    gateway     manage.gateway/       Serve the cluster to Redis clients.
+    exec        manage.execute        Run a command with the cluster's environment variables set.
+    config      manage.config/        Validate, show, change and explain settings.
 Nodes
-    status*     observe.status        Show the facts about every node: process, socket, answer.
-    start       manage.nodes          Start nodes and wait until they serve.
-    stop        manage.nodes          Stop nodes cleanly.
-    restart     manage.nodes          Stop nodes cleanly and start them again.
-    kill        manage.nodes          Kill nodes at once (SIGKILL).
-    pause       manage.nodes          Freeze nodes (SIGSTOP): there, but silent.
-    resume      manage.nodes          Let paused nodes go on (SIGCONT).
-    wipe        manage.nodes          Destroy the disks of nodes; they start again empty.
-    autoscale   manage.autoscale/     Add and remove servers by themselves, as the load asks.
-    node        manage.members/       Who belongs to the cluster, and what changes.
+    status*     observe.status        Show the state and health of each node.
+    start       manage.nodes          Start nodes and wait until they are ready.
+    stop        manage.nodes          Stop nodes gracefully.
+    restart     manage.nodes          Stop nodes gracefully and start them again.
+    kill        manage.nodes          Kill nodes immediately (SIGKILL).
+    pause       manage.nodes          Suspend nodes so that they stop responding (SIGSTOP).
+    resume      manage.nodes          Resume paused nodes (SIGCONT).
+    wipe        manage.nodes          Erase the data of nodes and restart them empty.
+    autoscale   manage.autoscale/     Scale the cluster automatically with load.
+    node        manage.members/       Add, remove, replace and resize nodes.
 Data
     put         data.writes           Store a value under a key.
     get*        data.get              Print the value of a key.
     del         data.writes           Delete a key.
-    scan*       data.scan             List keys and values, by prefix.
-    conflicts*  data.conflicts        List the keys that have siblings.
-    resolve     data.conflicts        Replace the siblings of a key by one value.
-    load        data.transfer         Store records from JSON Lines, or other JSON.
-    dump*       data.transfer         Write all records as JSON Lines.
-    backup      data.backup           Write all records into a directory, siblings included.
-    restore     data.backup           Bring a backup into a cluster, so that both hold the same.
+    scan*       data.scan             List keys and values, optionally by prefix.
+    conflicts*  data.conflicts        List keys that have conflicting versions (siblings).
+    resolve     data.conflicts        Replace a key's siblings with a single value.
+    load        data.transfer         Import records from JSON or JSON Lines.
+    dump*       data.transfer         Export all records as JSON Lines.
+    backup      data.backup           Back up all records, including siblings, to a directory.
+    restore     data.backup           Restore a backup into a cluster.
 Network
-    partition   experiment.faults     Cut the network between groups of nodes.
-    isolate     experiment.faults     Cut a node off from all others, or only one direction.
-    link        experiment.faults     Make single links slow, lossy or dead, each way by itself.
-    faults*     experiment.faults     List the active faults and how many messages each hit.
-    heal        experiment.faults     Lift injected faults, all or one.
+    partition   experiment.faults     Partition the network between groups of nodes.
+    isolate     experiment.faults     Disconnect a node from its peers, in one or both directions.
+    link        experiment.faults     Add latency, message loss or cuts to individual links.
+    faults*     experiment.faults     List active faults and how many messages each affected.
+    heal        experiment.faults     Remove one or all injected faults.
 Replication
-    hints       observe.replication   Show the writes kept for nodes that could not be reached.
-    handoff     observe.replication   Push the hints home now, and wait until none is left.
-    merkle*     observe.replication   Compare two nodes by their Merkle trees; changes nothing.
-    repair      observe.replication   Compare Merkle trees and merge what differs, both ways.
-Insight
-    dashboard*  observe.dashboard     Watch the cluster on a screen, and break it with a keypress.
-    ring*       observe.ring          Show who owns how much of the ring.
-    where*      observe.ring          Show which nodes own a key, and who stands in for them.
-    why*        observe.why           Tell how a key came to be what it is.
-    gossip*     observe.gossip        Show what each node believes of each other.
-    wait*       observe.gossip        Wait until something is true of the cluster.
-    logs*       observe.logs          Print the nodes' logs, merged by time.
-    events*     observe.logs          Print what happened inside the nodes, merged by time.
-    watch*      observe.watch         Print keys as they change.
-    metrics*    observe.metrics       Print figures of all nodes as OpenMetrics text.
-    check       experiment.check      Put a store to the test: workload, faults, history, verdict.
-    bench       experiment.bench      Measure throughput and latency, and verify what is read.
-    lab         experiment.lab/open   Be the network and the clock of a cluster, step by step.
+    hints       observe.replication   Show the hints stored for unreachable nodes.
+    handoff     observe.replication   Deliver pending hints now and wait until none remain.
+    merkle*     observe.replication   Compare two nodes' Merkle trees without repairing them.
+    repair      observe.replication   Run anti-entropy repair to synchronize replicas.
+Inspection and testing
+    dashboard*  observe.dashboard     Monitor the cluster and inject faults in a terminal UI.
+    ring*       observe.ring          Show each node's share of the token ring.
+    where*      observe.ring          Show the replicas and fallback nodes for a key.
+    why*        observe.why           Explain the write history of a key.
+    gossip*     observe.gossip        Show which peers each node considers up, suspect or down.
+    wait*       observe.gossip        Wait until the cluster meets a condition.
+    logs*       observe.logs          Print node logs in chronological order.
+    events*     observe.logs          Print structured node events in chronological order.
+    watch*      observe.watch         Stream changes to keys as they happen.
+    metrics*    observe.metrics       Print node metrics in OpenMetrics format.
+    check       experiment.check      Test a store's consistency guarantees under injected faults.
+    bench       experiment.bench      Measure throughput and latency, verifying every read.
+    lab         experiment.lab/open   Step through a simulated cluster one message at a time.
 Demos
-    demo        .demos.commands       Play a guided failure demo; without a name, list them.
-    run         .demos.commands       Play a scenario file.
+    demo        .demos.commands       Run a guided failure demo, or list the demos.
+    run         .demos.commands       Run a scenario file.
 Help
-    help*       .manual.help          Read the manual: all topics, or one of them.
-    version*    .manual.help          Print the versions of the program, its data and its protocol.
+    help*       .manual.help          Read a manual page, or list all pages.
+    version*    .manual.help          Print the kvctl, data format and protocol versions.
 Shell
-    completion* manage.completion/    Set up completion for bash, zsh or fish.
-    schema*     .manual.schemas       Print the JSON Schema of what a command prints with -o json.
+    completion* manage.completion/    Set up shell completion for bash, zsh or fish.
+    schema*     .manual.schemas       Print the JSON Schema of a command's -o json output.
 """
 """Name, module in `kvctl.cli.commands` (with a dot: beside it) and summary. A star: it changes
 nothing, whatever its options. A slash: it is a group."""

@@ -47,7 +47,7 @@ def demo(
     show: Annotated[bool, "Print the scenario file instead of playing it."] = False,
     all_: Annotated[bool, "Play all of them, in the order in which one explains the next."] = False,
 ) -> ExitCode:
-    """Play a guided failure demo; without a name, list them.
+    """Run a guided failure demo, or list the demos.
 
     On a cluster of its own, removed at the end, unless -c names one. Shows every command it runs,
     checks what it claims, and exits with 0 if all of it holds, 1 if not, and 7 if the demo could
@@ -89,7 +89,7 @@ def run_file(
     timing: TimingOption = "real",
     lab: InLab = False,
 ) -> ExitCode:
-    """Play a scenario file.
+    """Run a scenario file.
 
     On a cluster of its own, removed at the end, unless -c names one. Exits with 0 if all that the
     scenario claims holds, 1 if not, and 7 if it could not find out.

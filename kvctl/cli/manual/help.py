@@ -25,7 +25,7 @@ from kvctl_node.storage.formats import FORMAT_VERSION
 
 @command("version")
 def version(run: Invocation) -> None:
-    """Print the versions of the program, its data and its protocol."""
+    """Print the kvctl, data format and protocol versions."""
     run.out.item(
         {"version": VERSION, "data_format": FORMAT_VERSION, "protocol": PROTOCOL_VERSION},
         f"kvctl {VERSION}, data format {FORMAT_VERSION}, protocol {PROTOCOL_VERSION}",
@@ -107,7 +107,7 @@ def show_help(
         Path | None, "DIR", "Write every topic and command there, as man pages, too."
     ] = None,
 ) -> None:
-    """Read the manual: all topics, or one of them.
+    """Read a manual page, or list all pages.
 
     Examples:
       kvctl help                    the topics

@@ -160,7 +160,7 @@ def schema(
         str | None, "NAME", "Which document (default: list them).", lambda _: sorted(SCHEMAS)
     ] = None,
 ) -> None:
-    """Print the JSON Schema of what a command prints with -o json.
+    """Print the JSON Schema of a command's -o json output.
 
     A schema is always JSON, whatever -o says. Where a command prints JSON Lines, it is that of one
     line. Fields may be added in later versions, and are never renamed.

@@ -34,7 +34,7 @@ def backup(
     r: Annotated[int | None, "-r", "R (default: enough to see every write).", Between(1)] = None,
     at: At,
 ) -> None:
-    """Write all records into a directory, siblings included.
+    """Back up all records, including siblings, to a directory.
 
     The nodes go on. Each key is as it was at one moment, after this command began: every write that
     was acknowledged before is in it. Different keys may be from different moments.
@@ -62,7 +62,7 @@ def restore(
     replace: Annotated[bool, "Overwrite what is there; delete keys that the backup lacks."] = False,
     at: At,
 ) -> ExitCode:
-    """Bring a backup into a cluster, so that both hold the same.
+    """Restore a backup into a cluster.
 
     The cluster may be another one, with other nodes. Unless --replace is given it has to be empty.
     Nothing is changed if the backup is not complete. After an interruption, do it again with

@@ -48,7 +48,7 @@ def conflicts(
     at: At,
     explain: Explain = False,
 ) -> None:
-    """List the keys that have siblings.
+    """List keys that have conflicting versions (siblings).
 
     One line each: the key, then dot=value for every version. A terminal gets the beginning of a
     long value; a pipe, or -o jsonl, gets all of it. Writes that no replica has brought together yet
@@ -94,7 +94,7 @@ def resolve(
     via: Via = None,
     at: At,
 ) -> ExitCode:
-    """Replace the siblings of a key by one value.
+    """Replace a key's siblings with a single value.
 
     Shows what it settles, then writes with the context of what it read: a version written
     meanwhile survives. Without a rule it shows the versions and exits with 6. The command of

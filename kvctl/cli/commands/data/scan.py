@@ -25,7 +25,7 @@ def scan(
     via: Via = None,
     at: At,
 ) -> None:
-    """List keys and values, by prefix.
+    """List keys and values, optionally by prefix.
 
     In the order of the ring, not of the alphabet; sort sorts. Streams in bounded memory. Deleted
     keys do not appear; a key with siblings appears without a value, and the exit code is 6.

@@ -46,7 +46,7 @@ def load(
     merge: Annotated[str | None, "CMD", "With --target: settle siblings, as resolve does."] = None,
     dry_run: Annotated[bool, "With --target: only print what would be made there first."] = False,
 ) -> ExitCode:
-    """Store records from JSON Lines, or other JSON.
+    """Import records from JSON or JSON Lines.
 
     Records are {"key","value","enc"}, or {"key","siblings":[...]}, which is restored as siblings:
     one a line, in an array, or over several lines. Overwrites what is there; of several records
@@ -111,7 +111,7 @@ def dump(
     target: Target = "",
     at: At,
 ) -> ExitCode:
-    """Write all records as JSON Lines.
+    """Export all records as JSON Lines.
 
     Always JSON Lines, whatever -o says; kvctl load reads them back, siblings included. Streams in
     bounded memory, in the order of the ring. Deleted keys do not appear. It is no snapshot: a key

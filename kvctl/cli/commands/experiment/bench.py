@@ -48,7 +48,7 @@ def bench(
     w: WriteQuorum = None,
     at: At,
 ) -> ExitCode:
-    """Measure throughput and latency, and verify what is read.
+    """Measure throughput and latency, verifying every read.
 
     A closed loop: each client keeps so many requests under way. Every answer is checked; one that
     is wrong or older than what was acknowledged counts as an error, and the exit code is 1. Ctrl-C

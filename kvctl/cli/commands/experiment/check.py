@@ -100,7 +100,7 @@ def check(
     analyse: Annotated[Path | None, "DIR", "Judge the history of that directory anew."] = None,
     import_: Annotated[Path | None, "Judge a history: JSON Lines, or .edn."] = None,
 ) -> ExitCode:
-    """Put a store to the test: workload, faults, history, verdict.
+    """Test a store's consistency guarantees under injected faults.
 
     Clients work and things break, on a cluster of its own, removed at the end, unless -c names one.
     Every operation is written down and judged by what the store promises. Exits with 0 if all

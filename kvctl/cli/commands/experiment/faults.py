@@ -55,7 +55,7 @@ def partition(
     for_: For = None,
     dry_run: DryRun = False,
 ) -> None:
-    """Cut the network between groups of nodes.
+    """Partition the network between groups of nodes.
 
     Both directions, at both ends. A node in no group keeps its links to all of them, as a bridge; a
     single group is cut off from all other nodes. Prints the id of the fault, for kvctl heal.
@@ -89,7 +89,7 @@ def isolate(
     for_: For = None,
     dry_run: DryRun = False,
 ) -> None:
-    """Cut a node off from all others, or only one direction.
+    """Disconnect a node from its peers, in one or both directions.
 
     Several nodes are cut off from each other, too. Prints the id of the fault, for kvctl heal.
 
@@ -131,7 +131,7 @@ def link(
     effect: Effect,
     for_: For = None,
 ) -> None:
-    """Make single links slow, lossy or dead, each way by itself.
+    """Add latency, message loss or cuts to individual links.
 
     Several faults on one link add up. Prints the id of the fault, for kvctl heal.
 
@@ -168,7 +168,7 @@ def _show_injected(run: Invocation, injected: Injected) -> None:
 
 @command("faults")
 def faults(run: Invocation) -> None:
-    """List the active faults and how many messages each hit.
+    """List active faults and how many messages each affected.
 
     Asked from the nodes themselves; a node that does not run is looked up in its directory.
 
@@ -184,7 +184,7 @@ def faults(run: Invocation) -> None:
 
 @command("heal", goes_on=True)
 def heal(run: Invocation, fault: Annotated[str, "ID", "Which one (default: all)."] = "") -> None:
-    """Lift injected faults, all or one.
+    """Remove one or all injected faults.
 
     Returns when they are lifted at every node. The nodes then find each other again by themselves;
     kvctl wait converged waits for that.

@@ -19,7 +19,7 @@ def execute(
     run: Invocation,
     words: Annotated[list[str], "CMD...", "The command and its arguments, after --."],
 ) -> None:
-    """Run a command with the cluster in its environment.
+    """Run a command with the cluster's environment variables set.
 
     KVCTL_CLUSTER and KVCTL_HOME name it for other commands and for programs in Python. If it has a
     gateway, REDIS_URL names that for clients of Redis. The command takes the place of this one: it

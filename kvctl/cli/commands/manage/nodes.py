@@ -33,7 +33,7 @@ NoWait = Annotated[bool, "Return at once, not when the nodes serve again."]
 def start(
     run: Invocation, nodes: Nodes = (), *, everyone: All = False, no_wait: NoWait = False
 ) -> None:
-    """Start nodes and wait until they serve.
+    """Start nodes and wait until they are ready.
 
     Returns when each serves again and its running peers see it.
 
@@ -48,7 +48,7 @@ def start(
 
 @command("stop", goes_on=True)
 def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
-    """Stop nodes cleanly.
+    """Stop nodes gracefully.
 
     A node finishes what it is doing; one that does not end in time is killed.
 
@@ -70,7 +70,7 @@ def restart(
     rolling: Annotated[bool, "One after the other, each when all replicas agree again."] = False,
     no_wait: NoWait = False,
 ) -> None:
-    """Stop nodes cleanly and start them again.
+    """Stop nodes gracefully and start them again.
 
     All at once, unless --rolling; --timeout is then for each of them.
 
@@ -88,7 +88,7 @@ def restart(
 
 @command("kill", goes_on=True)
 def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
-    """Kill nodes at once (SIGKILL).
+    """Kill nodes immediately (SIGKILL).
 
     Loses nothing that was acknowledged. kvctl start NODE brings it back.
 
@@ -101,7 +101,7 @@ def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
 
 @command("pause", goes_on=True)
 def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
-    """Freeze nodes (SIGSTOP): there, but silent.
+    """Suspend nodes so that they stop responding (SIGSTOP).
 
     What a machine looks like that swaps, hangs, or collects garbage for too long.
 
@@ -114,7 +114,7 @@ def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: Fo
 
 @command("resume", goes_on=True)
 def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None:
-    """Let paused nodes go on (SIGCONT).
+    """Resume paused nodes (SIGCONT).
 
     Examples:
       kvctl resume n2
@@ -126,7 +126,7 @@ def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None
 def wipe(
     run: Invocation, nodes: Nodes = (), *, everyone: All = False, no_wait: NoWait = False
 ) -> None:
-    """Destroy the disks of nodes; they start again empty.
+    """Erase the data of nodes and restart them empty.
 
     What replacing a broken disk looks like: the node keeps its name and its place in the ring.
     Wiping W or more nodes before the others caught up loses data.

@@ -79,7 +79,7 @@ def up(
     fg: Annotated[bool, "Stay in the foreground; Ctrl-C stops the cluster."] = False,
     no_wait: Annotated[bool, "Return at once, not when all nodes serve."] = False,
 ) -> None:
-    """Start a cluster, making it first if there is none.
+    """Start a cluster, creating it if it does not exist.
 
     Repeating it is safe: what runs is left alone, and options left out keep what the cluster was
     made with. It returns when every node serves and sees every other.
@@ -142,7 +142,7 @@ def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
 def down(
     run: Invocation, *, purge: Annotated[bool, "Delete the cluster with all its data."] = False
 ) -> None:
-    """Stop a cluster; its data stays unless --purge.
+    """Stop a cluster; add --purge to delete its data.
 
     Nodes finish what they are doing; one that does not end in time is killed, which loses nothing
     that was acknowledged.
@@ -189,7 +189,7 @@ def _stamp(at_ms: int) -> str:
 
 @command("doctor", goes_on=True)
 def doctor(run: Invocation, *, fix: Annotated[bool, "Mend what can be."] = False) -> ExitCode:
-    """Find what is left over or damaged, and mend it with --fix.
+    """Diagnose leftover or corrupt state; --fix repairs it.
 
     Looks at all clusters: processes nobody remembers, records of processes long gone, unreadable
     configurations, loose permissions, nodes that refuse writes. Exits with 1 while something is

@@ -57,7 +57,7 @@ class Look(Struct, frozen=True):
 
 @command("dashboard")
 def dashboard(run: Invocation, *, look: Look) -> ExitCode:
-    """Watch the cluster on a screen, and break it with a keypress.
+    """Monitor the cluster and inject faults in a terminal UI.
 
     The keys 1 to 8 choose a page, Enter shows what can be done, ? explains the page and lists all
     keys, q leaves. The cluster goes on without it.

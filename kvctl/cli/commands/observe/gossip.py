@@ -39,7 +39,7 @@ Since = Mapping[tuple[str, str], Sequence[NodeEvent]]
 
 @command("gossip")
 def gossip(run: Invocation, *, explain: Explain = False) -> None:
-    """Show what each node believes of each other.
+    """Show which peers each node considers up, suspect or down.
 
     States: up, suspect, down, left. One row per node that answers; behind a state that is not up
     stands how old the last sign of life is. kvctl status shows the facts.
@@ -101,7 +101,7 @@ def wait(
         lambda cluster: [*_CONDITIONS, *(f"seen {one}=down" for one in known_nodes(cluster))],
     ],
 ) -> None:
-    """Wait until something is true of the cluster.
+    """Wait until the cluster meets a condition.
 
     Waits up to --timeout (default: 30s), and ends with 124 when that was in vain, saying what was
     still missing.

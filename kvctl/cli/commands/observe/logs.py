@@ -54,7 +54,7 @@ def logs(
     tail: Tail = None,
     since: Since = None,
 ) -> None:
-    """Print the nodes' logs, merged by time.
+    """Print node logs in chronological order.
 
     Times are those of this machine's time zone, as everywhere; with -o json they are UTC.
 
@@ -93,7 +93,7 @@ def events(
     tail: Tail = None,
     since: Since = None,
 ) -> None:
-    """Print what happened inside the nodes, merged by time.
+    """Print structured node events in chronological order.
 
     Single writes are told of, too, but only a few a second of a flood. A terminal leaves out
     comparisons of replicas that found nothing, unless --kind merkle_round asks for them.

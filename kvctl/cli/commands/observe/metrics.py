@@ -53,7 +53,7 @@ def metrics(
     grafana: Annotated[bool, "Print a dashboard for Grafana instead."] = False,
     alerts: Annotated[bool, "Print alerting rules for Prometheus instead."] = False,
 ) -> None:
-    """Print figures of all nodes as OpenMetrics text.
+    """Print node metrics in OpenMetrics format.
 
     Always that format, whatever -o says; over HTTP the older one, too, for who asks for it. A node
     that does not answer has its state and nothing else. Without a host, --listen means the loopback

@@ -56,7 +56,7 @@ def hints(
     *,
     explain: Explain = False,
 ) -> None:
-    """Show the writes kept for nodes that could not be reached.
+    """Show the hints stored for unreachable nodes.
 
     HOLDER stands in for TARGET and pushes them there when it is back. A hold lasts until release,
     or until the node restarts.
@@ -85,7 +85,7 @@ def handoff(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "The holders that push (default: all).", known_nodes] = (),
 ) -> ExitCode:
-    """Push the hints home now, and wait until none is left.
+    """Deliver pending hints now and wait until none remain.
 
     Ends with 1 and says what is left when it cannot be delivered: the target is away, or delivery
     is held.
@@ -132,7 +132,7 @@ def merkle(
     check: Annotated[bool, "Exit with 1 if they differ."] = False,
     explain: Explain = False,
 ) -> ExitCode:
-    """Compare two nodes by their Merkle trees; changes nothing.
+    """Compare two nodes' Merkle trees without repairing them.
 
     Examples:
       kvctl merkle n1 n2                   how far apart are they
@@ -165,7 +165,7 @@ def repair(
     watch: Annotated[bool, "Show how far each pair is."] = False,
     explain: Explain = False,
 ) -> ExitCode:
-    """Compare Merkle trees and merge what differs, both ways.
+    """Run anti-entropy repair to synchronize replicas.
 
     Returns when it is done. Ends with 1 if a pair was interrupted.
 

@@ -27,7 +27,7 @@ from kvctl_node.protocol.admin_messages import GOSSIP, NoArguments
 
 @command("ring")
 def ring(run: Invocation, *, explain: Explain = False) -> None:
-    """Show who owns how much of the ring.
+    """Show each node's share of the token ring.
 
     A node keeps a replica of so many partitions, and is the FIRST owner of so many of them. SHARE
     is the part of all replicas it has, TARGET the part that its capacity entitles it to.
@@ -63,7 +63,7 @@ def where(
     without: Annotated[Names, "NODE,...", "Suppose that these are away.", known_nodes] = (),
     explain: Explain = False,
 ) -> None:
-    """Show which nodes own a key, and who stands in for them.
+    """Show the replicas and fallback nodes for a key.
 
     Examples:
       kvctl where user:1                    owners, then those who would stand in

@@ -28,7 +28,7 @@ def status(
     watch: Annotated[bool, "Show it again every second, until Ctrl-C."] = False,
     check: Annotated[bool, "Exit with 1 unless every node is up."] = False,
 ) -> ExitCode:
-    """Show the facts about every node: process, socket, answer.
+    """Show the state and health of each node.
 
     States: up, unresponsive (process there, no answer), paused, stopped, dead, joining, leaving.
     KEYS is how many a node holds, as owner or as stand-in. Injected faults in force are named below

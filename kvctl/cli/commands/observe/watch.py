@@ -50,7 +50,7 @@ def watch(
     limit: Annotated[int | None, "End after so many changes.", Between(1)] = None,
     keys_only: Annotated[bool, "Do not read the values that are there now."] = False,
 ) -> None:
-    """Print keys as they change.
+    """Stream changes to keys as they happen.
 
     A change is told when the write is acknowledged. The value is the one that is there a moment
     later: of two quick writes both are told, perhaps with the same value, and a terminal says which

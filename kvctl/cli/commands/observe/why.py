@@ -35,7 +35,7 @@ def why(
     *,
     diagram: Annotated[bool, "Draw the events, time downward, a column a node."] = False,
 ) -> ExitCode:
-    """Tell how a key came to be what it is.
+    """Explain the write history of a key.
 
     Who wrote what having seen what, where siblings came from and what ended them, who kept a hint
     and when it went home. In a flood of writes the nodes tell only some. Exits with 1 if nothing is
