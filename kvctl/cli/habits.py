@@ -25,7 +25,7 @@ _SLIP = 0.8
 
 @cache
 def _meant() -> dict[str, str]:
-    rows = _ROW.findall(page_text("habits"))
+    rows = _ROW.findall(page_text("coming-from"))
     return {typed: here for words, here in rows for typed in _WORDS.findall(words)}
 
 

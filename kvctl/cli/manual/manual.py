@@ -11,7 +11,7 @@ from kvctl_node.errors import InvalidRequestError
 _FIRST_TOPICS = ("keys", "failures", "guarantees")
 """Those that explain the field; the others are for looking up."""
 _ROW = re.compile(r"^\| (.+?) \| (.+?) \| (.+?) \|$", re.MULTILINE)
-_TITLE = re.compile(r"# (.+): (.+)\n")
+_TITLE = re.compile(r"# (.+)\n\n(.+)\n")
 _EXIT_CODE = re.compile(r"(?:exit )?(?:code )?(\d+)")
 
 
@@ -20,9 +20,7 @@ def topics() -> dict[str, str]:
     found = {}
     for name, file in page_files().items():
         title = _TITLE.match(file.read_text(encoding="utf-8"))
-        assert title is not None and title[1] == name, (
-            f"{name} begins without `# {name}: QUESTION?`"
-        )
+        assert title is not None, f"{name} must begin with a title and a one-line description"
         found[name] = title[2]
     return found
 
@@ -51,12 +49,12 @@ def word_text(name: str) -> str | None:
     if code is not None:
         return _exit_code_text(code[1])
     asked = _singular(name)
-    for words, meaning, command in _ROW.findall(page_text("words"))[2:]:
+    for words, meaning, command in _ROW.findall(page_text("glossary"))[2:]:
         names = [one.removesuffix("s") for one in words.split(", ")]
         if asked in map(_singular, [words, *names]):
             order = dict.fromkeys((*_FIRST_TOPICS, *topics()))
             spoken = re.compile(rf"\b({'|'.join(map(re.escape, names))})s?\b")
-            more = [one for one in order if one != "words" and spoken.search(page_text(one))]
+            more = [one for one in order if one != "glossary" and spoken.search(page_text(one))]
             told = {one: text for one in more if (text := _introduction(names, page_text(one)))}
             page, text = next(iter(told.items()), (more[0] if more else "", ""))
             see = f"\nMore of it: kvctl help {page}.\n" if page else ""

@@ -19,8 +19,8 @@ four are, and most news comes by gossip: an idle node takes no more turns among 
 among ten.
 
 A killed process closes its connections and is not routed to from that moment; it is down in every
-row `suspect_after_ms` later (4 s, plus at most a quarter of a round). `kvctl help speed` has the
-cost of gossip in larger clusters.
+row `suspect_after_ms` later (4 s, plus at most a quarter of a round). `kvctl help performance`
+has the cost of gossip in larger clusters.
 
 Its bytes include the largest trace clock on every frame (`kvctl_node.causality.trace_clock`), 60
 among ten members and at most 130 among many: an eighth of the figure at 256, nearly half at ten.

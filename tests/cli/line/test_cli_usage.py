@@ -160,7 +160,7 @@ def test_what_is_mistaken_for_something_else_leads_to_the_right_command(
 
 
 def test_every_command_that_is_suggested_for_a_habit_exists() -> None:
-    suggested = re.findall(r"^\| `[a-z].* \| `([a-z].*)` \|$", page_text("habits"), re.M)
+    suggested = re.findall(r"^\| `[a-z].* \| `([a-z].*)` \|$", page_text("coming-from"), re.M)
     assert len(suggested) > 30
     problems = [problem_of(one.split()) for one in suggested]
     assert [one for one in problems if one.startswith("there is no")] == []

@@ -48,7 +48,7 @@ PURPOSES = {
     "use it from programs": "connect",
 }
 """What a reader wants → the folder with the pages for that."""
-_PLACE = re.compile(r"^(<!-- made from the code: ([\w ]+) -->\n).*?^(<!-- end -->)$", re.M | re.S)
+_PLACE = re.compile(r"^(<!-- generated: ([\w ]+) -->\n).*?^(<!-- end -->)$", re.M | re.S)
 
 
 def with_tables(page: str) -> str:

@@ -33,7 +33,7 @@ def test_no_emphasis_is_broken_over_lines(name: str) -> None:
 
 def test_each_table_from_the_code_stands_in_a_page() -> None:
     whole = "\n".join(path.read_text(encoding="utf-8") for path in PAGES)
-    assert [name for name in SECTIONS if f"<!-- made from the code: {name} -->" not in whole] == []
+    assert [name for name in SECTIONS if f"<!-- generated: {name} -->" not in whole] == []
 
 
 @pytest.mark.slow
@@ -46,7 +46,7 @@ def test_a_topic_is_found_by_its_name_and_another_word_leads_to_one() -> None:
         topic_text("exits")
     with pytest.raises(InvalidRequestError) as refused:
         topic_text("tombstone")
-    assert "kvctl help words" in refused.value.hint
+    assert "kvctl help glossary" in refused.value.hint
 
 
 def test_a_word_is_explained_by_the_paragraph_that_introduces_it() -> None:
