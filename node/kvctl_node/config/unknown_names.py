@@ -8,8 +8,8 @@ from collections.abc import Iterable
 import msgspec
 
 _FIELD_WORDS = (
-    (re.compile(r"Object contains unknown field (`.*?`)"), r"the name \1 is unknown"),
-    (re.compile(r"Object missing required field (`.*?`)"), r"\1 is missing"),
+    (re.compile(r"Object contains unknown field (`.*?`)"), r"unknown field \1"),
+    (re.compile(r"Object missing required field (`.*?`)"), r"missing required field \1"),
 )
 """What msgspec says of the names in an object → what people say."""
 _UNKNOWN_FIELD = re.compile(r"unknown field `(.*?)`(?: - at `\$(.*)`)?$")
@@ -20,9 +20,9 @@ _CLEARLY = 0.1
 
 
 def did_you_mean(wrong: str, known: Iterable[str], cutoff: float = 0.6) -> str:
-    """`did you mean put?`, the nearest first; "" when nothing known is close."""
+    """Return a hint that suggests the closest known names, or "" if none is close."""
     near = nearest(wrong, known, cutoff)
-    return f"did you mean {' or '.join(near)}?" if near else ""
+    return f"did you mean {' or '.join(f'`{name}`' for name in near)}?" if near else ""
 
 
 def nearest(wrong: str, known: Iterable[str], cutoff: float = 0.6) -> list[str]:
@@ -55,8 +55,8 @@ def hint_for_name(error: BaseException, kind: type) -> str:
     names = _fields(here)
     for section, content in names.items():
         if unknown[1] in _fields(content):
-            return f"it belongs into [{section}]."
-    return did_you_mean(unknown[1], names) or f"the known names are {', '.join(names)}."
+            return f"move `{unknown[1]}` to the [{section}] section"
+    return did_you_mean(unknown[1], names) or f"use one of these fields: {', '.join(names)}"
 
 
 def _fields(kind: msgspec.inspect.Type) -> dict[str, msgspec.inspect.Type]:
