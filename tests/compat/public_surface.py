@@ -1,0 +1,225 @@
+"""Describe kvctl's public surface as lines of text, one per thing that a program can rely on.
+
+`public_surface.txt` is the recorded surface. After adding a command, option, field or name, run
+`python -m tests.compat.public_surface` to record it. That only ever adds lines: removing one is a
+breaking change, and has to be done by hand.
+"""
+
+from __future__ import annotations
+
+import importlib
+import inspect
+import pkgutil
+import re
+import sys
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from unittest import mock
+
+import msgspec
+
+import kvctl.pytest_plugin
+from kvctl.cli.command_table import ALIASES
+from kvctl.cli.demos.library import scenario_names
+from kvctl.cli.demos.scenario import Scenario
+from kvctl.cli.invocation import GlobalOptions, all_commands, fields_of
+from kvctl.cli.manual.schemas import SCHEMAS, schema_of
+from kvctl.cluster.observe.open_metrics import CLUSTER_METRICS, NODE_METRICS
+from kvctl.errors import ExitCode
+from kvctl.lab.claims.measures import MEASURES
+from kvctl.lab.steps.grammar import STEPS
+from kvctl_node.errors import StoreError
+from kvctl_node.protocol.events import EVENT_KINDS
+
+SNAPSHOT = Path(__file__).with_suffix(".txt")
+PUBLIC_MODULES = (
+    "kvctl",
+    "kvctl.check",
+    "kvctl.client",
+    "kvctl.errors",
+    "kvctl.pytest_plugin.factories",
+    "kvctl_node.config",
+    "kvctl_node.errors",
+)
+PENDING_ATTRIBUTES = ("done", "error", "key", "result", "wait")
+"""The public part of a pending request; the rest is the request loop's own state."""
+
+
+def recorded_surface() -> set[str]:
+    return set(SNAPSHOT.read_text(encoding="utf-8").splitlines())
+
+
+def current_surface() -> set[str]:
+    recorded_paths = {line.split()[1] for line in recorded_surface() if line.startswith("import ")}
+    return {*_commands(), *_names(), *_json_fields(), *_fixtures(), *_python_api(recorded_paths)}
+
+
+def _commands() -> Iterator[str]:
+    global_options = fields_of(GlobalOptions)
+    global_names = {option.name for option in global_options}
+    yield from _parameters("kvctl", global_options)
+    for command in all_commands():
+        yield f"command {command.path}"
+        own = [option for option in command.parameters if option.name not in global_names]
+        yield from _parameters(command.path, own)
+    yield from (f"command {alias} -> {' '.join(words)}" for alias, words in ALIASES.items())
+
+
+def _parameters(command: str, parameters) -> Iterator[str]:
+    arguments = [parameter for parameter in parameters if not parameter.flags]
+    for position, argument in enumerate(arguments):
+        yield f"argument {command} {position}{' ...' if argument.takes_many else ''}"
+    for option in parameters:
+        for flag in option.flags:
+            yield f"option {command} {flag}{'' if option.kind is bool else ' VALUE'}"
+            yield from (f"option {command} {flag} {choice}" for choice in option.choices)
+
+
+def _names() -> Iterator[str]:
+    yield from (f"exit-code {code.value} {code.name}" for code in ExitCode)
+    yield from (f"metric {name}" for name in CLUSTER_METRICS)
+    yield from (f"metric {metric.name}" for metric in NODE_METRICS)
+    yield from (f"event {kind}" for kind in EVENT_KINDS)
+    yield from (f"demo {name}" for name in scenario_names())
+    yield from (f"lab-step {name}" for name in STEPS)
+    yield from (f"lab-measure {name}" for name in MEASURES)
+
+
+def _json_fields() -> Iterator[str]:
+    schemas = {f"json {name}": schema_of(name) for name in SCHEMAS}
+    schemas["scenario-file"] = msgspec.json.schema(Scenario)
+    for name, schema in schemas.items():
+        yield from _schema_fields(schema, schema["$defs"], f"{name} $")
+
+
+def _schema_fields(schema, definitions, path: str, enclosing=()) -> Iterator[str]:
+    """Yield the types and enumerated values of every field at or below `path`."""
+    if reference := schema.get("$ref"):
+        if reference not in enclosing:
+            target = definitions[reference.rpartition("/")[2]]
+            yield from _schema_fields(target, definitions, path, (*enclosing, reference))
+        return
+    if "type" in schema:
+        yield f"{path} {schema['type']}"
+    yield from (f"{path} ={value}" for value in schema.get("enum", ()))
+    children = [
+        *(("", option) for option in schema.get("anyOf", ())),
+        *((f".{name}", field) for name, field in schema.get("properties", {}).items()),
+        *((f"[{index}]", item) for index, item in enumerate(schema.get("prefixItems", ()))),
+        (".*", schema.get("additionalProperties")),
+        ("[]", schema.get("items")),
+    ]
+    for suffix, child in children:
+        if isinstance(child, dict):
+            yield from _schema_fields(child, definitions, path + suffix, enclosing)
+
+
+def _fixtures() -> Iterator[str]:
+    yield from (f"fixture {name}" for name in vars(kvctl.pytest_plugin) if name[:6] == "kvctl_")
+    parser = mock.Mock()
+    kvctl.pytest_plugin.pytest_addoption(parser)
+    yield from (f"pytest-option {call.args[0]}" for call in parser.getgroup().addoption.mock_calls)
+    yield from (f"pytest-ini {call.args[0]}" for call in parser.addini.mock_calls)
+
+
+def _python_api(recorded_paths: Iterable[str]) -> Iterator[str]:
+    """Describe the exported names and every type that their signatures mention.
+
+    An object that has moved is described under its recorded path, for as long as that imports.
+    """
+    objects = {}
+    for path in (*recorded_paths, *_exported_paths()):
+        try:
+            objects[path] = pkgutil.resolve_name(path)
+        except (ImportError, AttributeError):
+            continue  # its lines are missing from the result, which the test reports
+    pending = [value for value in objects.values() if _is_ours(value)]
+    seen = set(pending)
+    while pending:
+        for cls in set(_mentioned_types(pending.pop())) - seen:
+            objects[f"{cls.__module__}:{cls.__name__}"] = cls
+            seen.add(cls)
+            pending.append(cls)
+    described = set()
+    for path in sorted(objects, key=lambda path: (path not in recorded_paths, len(path), path)):
+        yield f"import {path}"
+        if _is_ours(value := objects[path]):
+            name = path.partition(":")[2]
+            if (name, value) not in described:
+                described.add((name, value))
+                yield from _describe(name, value)
+
+
+def _exported_paths() -> Iterator[str]:
+    for module in map(importlib.import_module, PUBLIC_MODULES):
+        defined = [
+            name
+            for name, value in vars(module).items()
+            if name[0] != "_" and _is_ours(value) and value.__module__ == module.__name__
+        ]
+        yield from (f"{module.__name__}:{name}" for name in getattr(module, "__all__", defined))
+
+
+def _is_ours(value) -> bool:
+    is_definition = inspect.isclass(value) or inspect.isfunction(value)
+    return is_definition and value.__module__.startswith("kvctl")
+
+
+def _own_classes(cls) -> list[type]:
+    return [base for base in cls.__mro__ if _is_ours(base)]
+
+
+def _attributes(cls) -> list[str]:
+    if cls.__name__.startswith("Pending"):
+        return list(PENDING_ATTRIBUTES)
+    bases = _own_classes(cls)
+    names = {name for base in bases for name in (*vars(base), *inspect.get_annotations(base))}
+    return sorted(name for name in names if name[0] != "_")
+
+
+def _functions(cls) -> dict:
+    """Return the public methods and property getters, and the constructor if users call it."""
+    constructor = ["__init__"] if cls.__name__ in ("Cluster", "Home") else []
+    found = {}
+    for name in (*constructor, *_attributes(cls)):
+        member = inspect.getattr_static(cls, name, None)
+        function = getattr(member, "fget", None) or getattr(member, "__func__", member)
+        if inspect.isfunction(function):
+            found[name] = function
+    return found
+
+
+def _mentioned_types(value) -> Iterator[type]:
+    is_class = inspect.isclass(value)
+    for holder in (*_own_classes(value), *_functions(value).values()) if is_class else (value,):
+        namespace = vars(sys.modules[holder.__module__])
+        for name, annotation in inspect.get_annotations(holder).items():
+            for word in re.findall(r"[A-Z]\w+", str(annotation)) if name[0] != "_" else ():
+                if _is_ours(namespace.get(word)):
+                    yield namespace[word]
+
+
+def _describe(name: str, value) -> Iterator[str]:
+    if not inspect.isclass(value):
+        yield from _signature(name, value)
+        return
+    yield from (f"python {name}.{attribute}" for attribute in _attributes(value))
+    for attribute, function in _functions(value).items():
+        yield from _signature(f"{name}.{attribute}", function)
+    if issubclass(value, StoreError):
+        yield f"python {name} kind={value.kind}"
+        yield from (f"python {name} is a {base.__name__}" for base in _own_classes(value)[1:])
+
+
+def _signature(name: str, function) -> Iterator[str]:
+    """Yield one line per parameter: its position unless keyword-only, and `=` if optional."""
+    parameters = inspect.signature(function).parameters.values()
+    for position, parameter in enumerate(p for p in parameters if p.name not in ("self", "cls")):
+        place = "keyword" if parameter.kind is parameter.KEYWORD_ONLY else position
+        optional = "" if parameter.default is parameter.empty else "="
+        yield f"python {name}({place}: {parameter.name}{optional})"
+
+
+if __name__ == "__main__":
+    lines = sorted(recorded_surface() | current_surface())
+    SNAPSHOT.write_text("".join(f"{line}\n" for line in lines), encoding="utf-8")
