@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pprint import pformat
 
-from tests.simulation.options import Options, draw_options
+from tests.simulation.options import Fault, Options, draw_options
 from tests.simulation.simulation import Simulation
 from tests.simulation.world.noted_hosts import Deed
 from tests.simulation.world.violation import Violation
@@ -25,6 +25,8 @@ class RunSummary:
     """How they ended → how many."""
     reads: int
     deeds: list[Deed]
+    fired: set[Fault]
+    """The faults that took effect."""
 
 
 Tamper = Callable[[Options], Options]
@@ -44,6 +46,7 @@ def run_seed(seed: int, tamper: Tamper | None = None) -> RunSummary:
         puts=Counter(write.outcome.value for key in keys for write in key.writes.values()),
         reads=sum(len(key.reads) for key in keys),
         deeds=run.deeds,
+        fired=run.nemesis.fired(),
     )
 
 

@@ -13,17 +13,17 @@ import pytest
 
 from tests.simulation.centers import in_centers
 from tests.simulation.gossip_scaling import measure
-from tests.simulation.options import WITH_CENTERS, Fault, draw_options
+from tests.simulation.options import Fault, draw_options
 from tests.simulation.pinned_seeds import PINNED_IN_CENTERS, PINNED_SEEDS
-from tests.simulation.seeds import RunSummary, explain, run_seed
+from tests.simulation.seeds import RunSummary, Tamper, explain, run_seed
 
 ROOT = Path(__file__).parents[2]
 
 
 @cache
-def first_run(seed: int) -> RunSummary:
-    """What became of the seed, run once for all tests here."""
-    return run_seed(seed)
+def first_run(seed: int, tamper: Tamper | None = None) -> RunSummary:
+    """Run a seed once, and share the result among the tests of this module."""
+    return run_seed(seed, tamper)
 
 
 @pytest.mark.parametrize("seed", PINNED_SEEDS)
@@ -35,13 +35,17 @@ def test_no_promise_is_broken_in_the_run_of_a_seed(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", PINNED_IN_CENTERS)
 def test_no_promise_is_broken_in_several_data_centers(seed: int) -> None:
-    outcomes = run_seed(seed, tamper=in_centers)
+    outcomes = first_run(seed, in_centers)
     assert outcomes.violation is None, explain(outcomes)
 
 
-def test_the_seeds_meet_every_fault_and_mode() -> None:
+def test_every_fault_takes_effect_in_a_pinned_seed() -> None:
+    runs = [*map(first_run, PINNED_SEEDS), *(first_run(s, in_centers) for s in PINNED_IN_CENTERS)]
+    assert set(Fault) - {fault for run in runs for fault in run.fired} == set()
+
+
+def test_the_pinned_seeds_cover_both_modes_and_many_cluster_sizes() -> None:
     drawn = [draw_options(seed) for seed in PINNED_SEEDS]
-    assert {fault for one in drawn for fault in one.faults} == set(Fault) - WITH_CENTERS
     assert {one.quorum.mode for one in drawn} == {"strict", "sloppy"}
     assert {one.nodes for one in drawn} >= {2, 3, 4, 5, 6}
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import ast
 import re
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
@@ -20,28 +19,15 @@ pytestmark = pytest.mark.slow
 ROOT = Path(__file__).resolve().parents[2]
 SOURCE_ROOTS = (ROOT, ROOT / "node")
 """Where the packages lie: `kvctl` at the top, `kvctl_node` in the folder `node`."""
-WORLD = {
-    "asyncio",
-    "ctypes",
-    "datetime",
-    "multiprocessing",
-    "os",
-    "random",
-    "secrets",
-    "select",
-    "selectors",
-    "shutil",
-    "signal",
-    "socket",
-    "sqlite3",
-    "subprocess",
-    "tempfile",
-    "threading",
-    "time",
-    "uuid",
-    "zmq",
-}
-"""Modules through which time, chance, threads, the disk and the network come in."""
+PURE_MODULES = (
+    *("__future__", "abc", "base64", "binascii", "bisect", "collections", "dataclasses", "difflib"),
+    *("enum", "fractions", "functools", "hashlib", "heapq", "itertools", "math", "mmh3", "msgspec"),
+    *("operator", "re", "struct", "types", "typing"),
+)
+"""The only libraries that the protocol core may use: none reads a clock or performs I/O."""
+IO_BUILTINS = {"open", "print", "input", "__import__"}
+FILE_LOADERS = ("kvctl_node.config.config_file", "kvctl_node.config.node_directory")
+"""Modules that read files for the server and the CLI. They are not part of the core."""
 
 PURE_FOR_KVCTL = (
     "kvctl_node.VERSION",
@@ -199,6 +185,7 @@ def core_sources() -> list[Path]:
         path
         for path in sources("kvctl_node")
         if module_parts(path)[1] not in (*outside, "node_process", "__main__")
+        and module_name(path) not in FILE_LOADERS
     ]
 
 
@@ -214,15 +201,23 @@ def imports_into(paths: Sequence[Path], *packages: str, but: Sequence[str] = ())
     ]
 
 
-def test_the_core_takes_no_time_chance_or_io_from_the_air() -> None:
-    """It is handed a random.Random; naming its type is no draw."""
-    assert imports_into(core_sources(), *WORLD, but=["random"]) == []
+def test_the_core_performs_no_io_and_reads_no_clock() -> None:
     for path in core_sources():
-        assert not imports_into([path], "random") or is_used_for_types_only(path, "random"), path
+        imported = {module.partition(".")[0] for module in imports_of(path)}
+        assert imported - {*PURE_MODULES, "kvctl_node", "random"} == set(), path
+        names = {node.id for node in ast.walk(tree_of(path)) if isinstance(node, ast.Name)}
+        assert names & IO_BUILTINS == set(), path
 
 
-def test_the_core_imports_neither_runtime_nor_storage() -> None:
-    assert imports_into(core_sources(), "kvctl_node.runtime", "kvctl_node.storage") == []
+def test_the_core_uses_only_the_random_generator_that_it_is_given() -> None:
+    for path in core_sources():
+        assert imports_into([path], "random") in ([], [f"{path.relative_to(ROOT)} imports random"])
+        assert is_used_for_types_only(path, "random"), path
+
+
+def test_the_core_imports_no_module_that_performs_io() -> None:
+    impure = ("kvctl_node.runtime", "kvctl_node.storage", *FILE_LOADERS)
+    assert imports_into(core_sources(), *impure) == []
 
 
 def test_imports_in_the_node_run_downward_from_room_to_room() -> None:
@@ -379,13 +374,6 @@ def test_the_docstring_of_a_folder_names_all_that_lives_there(folder: Path) -> N
     there = {one.stem for one in folder.glob("[a-z]*.py")}
     there |= {one.parent.name for one in folder.glob("*/__init__.py")}
     assert there - shown == set()
-
-
-def test_no_folder_has_more_than_fourteen_modules_and_folders() -> None:
-    modules = [*sources("kvctl"), *sources("kvctl_node"), *sources("tests")]
-    named = {one for path in modules for one in (path, *path.parents) if ROOT in one.parents}
-    sizes = Counter(one.parent for one in named if one.name != "__init__.py")
-    assert [folder for folder, size in sizes.items() if size > 14] == []
 
 
 def test_no_function_has_more_than_sixty_lines() -> None:

@@ -82,11 +82,8 @@ READERS: dict[str, Reader] = {
     "recording": in_a_file("r", read_recording),
     "line of a recording": in_a_file("r", read_recording, HEAD + b"{}\n"),
     "key file": in_a_file("n1.key", load_public_key),
-    "lock": in_a_file("lock", read_holder),
-    "last words of a node": read_note,
     "faults": lambda _, content: decode_faults(content),
     "record": lambda _, content: parse_record(content),
-    "log of events": lambda _, content: read_event(content),
     "causal context": lambda _, content: decode_context(content),
     "stored object": lambda _, content: decode_object(content),
     "memory of requests": lambda _, content: decode_recent(content),
@@ -94,15 +91,30 @@ READERS: dict[str, Reader] = {
 }
 
 
+LENIENT_READERS: dict[str, Reader] = {
+    "lock": in_a_file("lock", read_holder),
+    "exit record": read_note,
+    "event log line": lambda _, content: read_event(content),
+}
+"""Readers of advisory files, which treat malformed content as absent."""
+
+
 @pytest.mark.parametrize("content", HOSTILE.values(), ids=HOSTILE)
 @pytest.mark.parametrize("reader", READERS.values(), ids=READERS)
-def test_whatever_is_read_is_refused_in_the_readers_own_words(
+def test_malformed_input_is_rejected_with_a_store_error(
     reader: Reader, content: bytes, tmp_path: Path
 ) -> None:
-    try:
+    with pytest.raises(StoreError) as rejected:
         reader(tmp_path, content)
-    except StoreError as error:
-        assert error.message
+    assert 0 < len(rejected.value.message) < 1000
+
+
+@pytest.mark.parametrize("content", HOSTILE.values(), ids=HOSTILE)
+@pytest.mark.parametrize("reader", LENIENT_READERS.values(), ids=LENIENT_READERS)
+def test_a_malformed_advisory_file_is_ignored(
+    reader: Reader, content: bytes, tmp_path: Path
+) -> None:
+    assert reader(tmp_path, content) is None
 
 
 def nested(before: bytes) -> bytes:

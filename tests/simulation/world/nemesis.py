@@ -22,6 +22,23 @@ PAUSE_S = (0.05, 3.0)
 DOWN_S = (0.0, 3.0)
 SLOW_TURN_S = (0.002, 0.08)
 DAY_MS = 24 * 60 * 60 * 1000
+EFFECTS = {
+    **dict.fromkeys((Fault.CUT, Fault.PARTITION, Fault.DARK, Fault.BRIDGE, Fault.FLAPPING), "cut"),
+    **dict.fromkeys((Fault.KILL, Fault.MASS_RESTART, Fault.REBOOT), "crash"),
+    Fault.PAUSE: "pause",
+    Fault.SLOW_NODE: "slow",
+    Fault.BAD_LINK: "# bad link",
+    Fault.DISK_FULL: "disk",
+    Fault.BIT_FLIP: "damage",
+    Fault.WIPE: "wipe",
+    Fault.RESTORE: "restore",
+    Fault.CLOCK: "clock",
+    Fault.MOVE: "capacity",
+    Fault.JOIN: ("add", "replace"),
+    Fault.LEAVE: "remove",
+    Fault.CANCEL: "cancel",
+}
+"""The start of the line that the cluster logs when a fault takes effect."""
 
 
 class Nemesis:
@@ -36,6 +53,8 @@ class Nemesis:
         """Machine → how far its clock is ahead when it is not set wrong."""
         self._images: dict[str, DiskImage] = {}
         self._active = True
+        self.attempts: list[tuple[float, Fault]] = []
+        """When each fault was attempted. One has no effect if, say, no node is left to kill."""
         self._stays_down = ""
         """Who is being stopped, and not started again by itself."""
         self.members = MemberChanges(cluster, options, rng)
@@ -62,6 +81,15 @@ class Nemesis:
             Fault.CANCEL: self.members.change_ones_mind,
         }
 
+    def fired(self) -> set[Fault]:
+        """Return the faults whose effect is in the cluster's log at the time of an attempt."""
+        return {
+            fault
+            for at_s, fault in self.attempts
+            for deed in self._cluster.deeds
+            if deed.at_s == at_s and deed.line.startswith(EFFECTS[fault])
+        }
+
     def begin(self) -> None:
         """Plan the first fault."""
         if self._options.faults:
@@ -76,6 +104,7 @@ class Nemesis:
     def _strike(self) -> None:
         faults = self._options.faults
         fault = self._rng.choices(list(faults), list(faults.values()))[0]
+        self.attempts.append((self._cluster.time.time_s, fault))
         self._deeds[fault]()
         self._plan()
 
