@@ -11,7 +11,7 @@ from kvctl.cli.app import find
 from kvctl.cli.command_table import ALIASES, COMMANDS
 from kvctl.cli.help_text import group_help, help_text
 from kvctl.cli.invocation import Command, Invocation, all_commands, command
-from kvctl.cli.manual.manual import topic_text, topics, word_text
+from kvctl.cli.manual.manual import definition_text, find_page, find_term, topic_text, topics
 from kvctl.cli.parameters import Names
 from kvctl.output.terminal.output import Table, drawing
 from kvctl_node import VERSION
@@ -101,48 +101,57 @@ def known_topics(_: str | None) -> Iterable[str]:
 @command("help")
 def show_help(
     run: Invocation,
-    topic: Annotated[Names, "TOPIC", "A topic, a word or a command.", known_topics] = (),
+    topic: Annotated[
+        Names, "TOPIC", "Manual page, glossary term, exit code or command.", known_topics
+    ] = (),
     *,
     write: Annotated[
-        Path | None, "DIR", "Write every topic and command there, as man pages, too."
+        Path | None, "DIR", "Directory to write the manual to, as Markdown and man pages."
     ] = None,
 ) -> None:
     """Read a manual page, or list all pages.
 
     Examples:
-      kvctl help                    the topics
-      kvctl help exit-codes         one of them
-      kvctl help context            a word of the field
-      kvctl help put                a command: the same as kvctl put --help
-      kvctl help --write man        all of it as man pages: man -l man/kvctl-put.1
+      kvctl help                    list the pages
+      kvctl help architecture       read one page
+      kvctl help sloppy quorum      look up a term in the glossary
+      kvctl help put                same as kvctl put --help
+      kvctl help --write man        write man pages, such as man/kvctl-put.1
     """
     if write is not None:
         if topic:
-            raise InvalidRequestError("--write is about all topics.", hint="leave out the topic.")
+            raise InvalidRequestError(
+                "--write cannot be combined with a topic",
+                hint="omit the topic to write the whole manual",
+            )
         _write(run, write)
     elif not topic:
         about = topics()
         items = [{"topic": name, "about": text} for name, text in about.items()]
-        run.out.result({"topics": items}, Table(("TOPIC", "ABOUT"), list(about.items())), items)
-        run.out.told("hint: kvctl help TOPIC reads one; kvctl --help lists the commands.")
+        run.out.result(
+            {"topics": items}, Table(("TOPIC", "DESCRIPTION"), list(about.items())), items
+        )
+        run.out.told("hint: run `kvctl help TOPIC` to read a page, or `kvctl --help` for commands")
     else:
         _explain(run, topic)
 
 
 def _explain(run: Invocation, words: tuple[str, ...]) -> None:
-    """A topic goes before the command of the same name, which has its `--help`."""
+    """Show a page, a command's help or a definition, in that order of precedence."""
     asked = " ".join(words)
     path = (*ALIASES.get(words[0], words[:1]), *words[1:])
-    if asked in topics():
+    if find_page(asked):
         _read(run, topic_text(asked))
         if asked in COMMANDS:
-            run.out.told(f"hint: kvctl {asked} --help explains the command.")
-    elif path[0] in COMMANDS and not (words[1:] and word_text(asked)):  # `merkle`, `Merkle tree`
+            run.out.told(f"hint: run `kvctl {asked} --help` for the command's options")
+    elif path[0] in COMMANDS and not (words[1:] and find_term(asked)):  # `merkle tree` is a term
         found, _ = find(path, {})
         page = help_text(found) if isinstance(found, Command) else group_help(found)
         _read(run, page, is_markdown=False)
+        if term := find_term(asked):
+            run.out.told(f"hint: see `kvctl help {term.page}` for background on this term")
     else:
-        _read(run, word_text(asked) or topic_text(asked))
+        _read(run, definition_text(asked) or topic_text(asked))
 
 
 def _read(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
@@ -166,4 +175,6 @@ def _write(run: Invocation, folder: Path) -> None:
         name, text = one.path.replace(" ", "-"), help_text(one)
         page = man_page(name, one.summary, f"\n```\n{text}\n```", section=1)
         (folder / f"kvctl-{name}.1").write_text(page, encoding="utf-8")
-    run.out.note(f"{len(topics())} topics and {len(commands)} commands are in {folder}.")
+    run.out.note(
+        f"wrote {len(topics())} manual pages and {len(commands)} command pages to {folder}"
+    )

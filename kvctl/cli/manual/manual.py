@@ -1,82 +1,115 @@
-"""The topics of the manual, and the text of one."""
+"""Look up manual pages by name, and terms in the glossary."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from difflib import get_close_matches
+from typing import NamedTuple
 
 from kvctl.output.text.manual_pages import exit_code_meaning, page_files, page_text
 from kvctl_node.errors import InvalidRequestError
 
-_FIRST_TOPICS = ("keys", "failures", "guarantees")
-"""Those that explain the field; the others are for looking up."""
-_ROW = re.compile(r"^\| (.+?) \| (.+?) \| (.+?) \|$", re.MULTILINE)
-_TITLE = re.compile(r"# (.+)\n\n(.+)\n")
+PAGE_ALIASES = {
+    "habits": "coming-from",
+    "members": "membership",
+    "speed": "performance",
+    "trouble": "troubleshooting",
+    "words": "glossary",
+}
+"""Other names that open a page, including its name in earlier releases."""
+
+_HEADER = re.compile(r"# .+\n\n(.+)\n")
 _EXIT_CODE = re.compile(r"(?:exit )?(?:code )?(\d+)")
+_TYPO_CUTOFF = 0.8
+_SUGGESTIONS_MAX = 3
+
+
+class Term(NamedTuple):
+    """A row of the glossary."""
+
+    name: str
+    synonyms: list[str]
+    definition: str
+    page: str
+    example: str
+
+    def markdown(self) -> str:
+        also = f" (also: {', '.join(self.synonyms)})" if self.synonyms else ""
+        example = f"    $ {self.example}\n\n" if self.example else ""
+        return (
+            f"**{self.name}**{also}\n\n{self.definition}\n\n"
+            f"{example}See `kvctl help {self.page}`.\n"
+        )
 
 
 def topics() -> dict[str, str]:
-    """Name of each topic → the question that it answers, in the order of the names."""
-    found = {}
+    """Return each page's one-line description by page name, sorted by name."""
+    descriptions = {}
     for name, file in page_files().items():
-        title = _TITLE.match(file.read_text(encoding="utf-8"))
-        assert title is not None, f"{name} must begin with a title and a one-line description"
-        found[name] = title[2]
-    return found
+        header = _HEADER.match(file.read_text(encoding="utf-8"))
+        assert header is not None, f"{name} must begin with a title and a one-line description"
+        descriptions[name] = header[1]
+    return descriptions
+
+
+def find_page(name: str) -> str | None:
+    """Return the page that `name` refers to, allowing aliases and spaces for hyphens."""
+    page = "-".join(name.lower().split())
+    page = PAGE_ALIASES.get(page, page)
+    return page if page in page_files() else None
 
 
 def topic_text(name: str) -> str:
-    """A topic as Markdown. Raises `InvalidRequestError` if there is none of that name."""
-    known = topics()
-    if name not in known:
-        begun = [topic for topic in known if topic.startswith(name.replace(" ", "-"))]
-        close = begun or get_close_matches(name, known, n=1)
-        speaking = [topic for topic in known if name.lower() in page_text(topic).lower()]
-        if close:
-            hint = f"did you mean {close[0]}?"
-        elif speaking:
-            hint = f"it is spoken of in {', '.join(speaking)}: kvctl help {speaking[-1]}."
-        else:
-            hint = f"there are {', '.join(known)}."
-        raise InvalidRequestError(f"the manual has no topic {name!r}.", hint=hint)
-    return page_text(name)
+    """Return a page as Markdown. Raise `InvalidRequestError` if there is no such page."""
+    page = find_page(name)
+    if page is None:
+        raise InvalidRequestError(f"unknown help topic {name!r}", hint=_suggestion(name))
+    return page_text(page)
 
 
-def word_text(name: str) -> str | None:
-    """What a word of the field means, from the topic `words`, or an exit code; None if neither
-    knows it."""
-    code = _EXIT_CODE.fullmatch(name.lower())
-    if code is not None:
-        return _exit_code_text(code[1])
-    asked = _singular(name)
-    for words, meaning, command in _ROW.findall(page_text("glossary"))[2:]:
-        names = [one.removesuffix("s") for one in words.split(", ")]
-        if asked in map(_singular, [words, *names]):
-            order = dict.fromkeys((*_FIRST_TOPICS, *topics()))
-            spoken = re.compile(rf"\b({'|'.join(map(re.escape, names))})s?\b")
-            more = [one for one in order if one != "glossary" and spoken.search(page_text(one))]
-            told = {one: text for one in more if (text := _introduction(names, page_text(one)))}
-            page, text = next(iter(told.items()), (more[0] if more else "", ""))
-            see = f"\nMore of it: kvctl help {page}.\n" if page else ""
-            return f"**{words}**: {meaning}.\n\n{text}    $ {command.strip('`')}\n{see}"
-    return None
+def glossary() -> Iterator[Term]:
+    table = page_text("glossary").partition("\n| --- ")[2].partition("\n\n")[0]
+    for row in table.splitlines()[1:]:
+        name, synonyms, definition, page, example = (
+            cell.strip() for cell in row.strip("|").split("|")
+        )
+        also = synonyms.split(", ") if synonyms else []
+        yield Term(name, also, definition, page.strip("`"), example.strip("`"))
 
 
-def _introduction(names: list[str], page: str) -> str:
-    """The paragraph in which a page introduces one of these words, as *word*; "" without one."""
-    introduced = re.compile(rf"(?<!\*)\*({'|'.join(map(re.escape, names))})s?\*(?!\*)")
-    for paragraph in page.split("\n\n"):
-        if introduced.search(" ".join(paragraph.split())) and not paragraph.startswith(" "):
-            return re.sub(r":$", ".", paragraph) + "\n\n"
-    return ""
+def find_term(name: str) -> Term | None:
+    """Return the glossary entry for a term or synonym, ignoring case, punctuation and plurals."""
+    terms, wanted = list(glossary()), _normalize(name)
+    by_name = (term for term in terms if _normalize(term.name) == wanted)
+    by_synonym = (term for term in terms if wanted in map(_normalize, term.synonyms))
+    return next(by_name, None) or next(by_synonym, None)
 
 
-def _exit_code_text(code: str) -> str | None:
-    meaning = exit_code_meaning(code)
-    if not meaning:
-        return None
-    return f"**exit code {code}**: {meaning}\n\nMore of it: kvctl help exit-codes.\n"
+def definition_text(name: str) -> str | None:
+    """Return the definition of a glossary term or an exit code as Markdown, if there is one."""
+    if code := _EXIT_CODE.fullmatch(name.lower()):
+        meaning = exit_code_meaning(code[1])
+        text = f"**Exit code {code[1]}**: {meaning}\n\nSee `kvctl help exit-codes`.\n"
+        return text if meaning else None
+    term = find_term(name)
+    return term.markdown() if term else None
 
 
-def _singular(word: str) -> str:
-    return word.lower().removesuffix("s")
+def _normalize(term: str) -> str:
+    return re.sub(r"[\W_]", "", term.lower()).removesuffix("s")
+
+
+def _suggestion(name: str) -> str:
+    """Suggest a similar page or term, or else the pages that mention `name` most often."""
+    pages, lower = list(page_files()), name.lower()
+    names = [*pages, *(term.name.lower() for term in glossary())]
+    similar = [page for page in pages if page.startswith(lower.replace(" ", "-"))]
+    if similar := similar or get_close_matches(lower, names, n=1, cutoff=_TYPO_CUTOFF):
+        return f"did you mean `kvctl help {similar[0]}`?"
+    word = re.compile(rf"(?<!\w){re.escape(name)}s?(?!\w)", re.IGNORECASE)
+    mentions = {page: len(word.findall(page_text(page))) for page in pages}
+    ranked = sorted(filter(mentions.get, pages), key=lambda page: -mentions[page])
+    if ranked:
+        return "try " + " or ".join(f"`kvctl help {page}`" for page in ranked[:_SUGGESTIONS_MAX])
+    return "run `kvctl help` to list the pages"

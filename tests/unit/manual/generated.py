@@ -18,6 +18,7 @@ from typing import Any, get_args
 from kvctl.cli.command_table import COMMANDS
 from kvctl.cli.demos.claims.check import Check
 from kvctl.cli.demos.scenario import Lines, Scenario, ScenarioCluster, Step
+from kvctl.cli.manual.manual import topics
 from kvctl.cli.manual.schemas import SCHEMAS, structs_within
 from kvctl.cluster.gateway.dispatch import COMMANDS as REDIS_COMMANDS
 from kvctl.cluster.gateway.dispatch import REASONS
@@ -33,6 +34,7 @@ from kvctl.lab.examples import EXAMPLES, summary_of
 from kvctl.lab.steps.grammar import STEPS
 from kvctl.output.documents import cluster, data, experiments, faults, lab, replication, settings
 from kvctl.output.documents.document import class_definition, fields_of
+from kvctl.output.text.manual_pages import page_files
 from kvctl_node import config
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import FailureKind
@@ -41,13 +43,14 @@ from kvctl_node.protocol.events import EVENT_KINDS
 from kvctl_node.protocol.link_fault import LinkFault
 
 ROOT = Path(__file__).parents[3]
-PURPOSES = {
-    "understand the store": "understand",
-    "run a cluster": "operate",
-    "watch and test it": "observe",
-    "use it from programs": "connect",
+PAGE_GROUPS = {
+    "Concepts": "architecture keys failures guarantees disks learn lab glossary",
+    "Operations": "install commands dashboard settings membership data-centers autoscale upgrade "
+    "limits performance troubleshooting coming-from",
+    "Observability and testing": "testing check scenarios events metrics traces",
+    "Integration": "scripts exit-codes json records redis stores cassandra protocol",
 }
-"""What a reader wants → the folder with the pages for that."""
+"""The README's table of contents."""
 _PLACE = re.compile(r"^(<!-- generated: ([\w ]+) -->\n).*?^(<!-- end -->)$", re.M | re.S)
 
 
@@ -82,7 +85,7 @@ def _members(enum: type[IntEnum]) -> list[tuple[str, str]]:
 
 def _fields(struct: type) -> str:
     return _table(
-        ("field", "type", "about"),
+        ("Field", "Type", "Description"),
         [(f"`{one.name}`", f"`{_plain(one.kind)}`", one.about) for one in fields_of(struct)],
     )
 
@@ -118,7 +121,7 @@ def parts_of_documents() -> str:
 def scenario_fields() -> str:
     return _structs(
         {
-            "## The file": Scenario,
+            "## Top-level fields": Scenario,
             "## [[step]] and [[finally]]": Step,
             "## input": Lines,
             "## check and require": Check,
@@ -136,14 +139,14 @@ def _messages(union: Any) -> str:
 def metrics() -> str:
     rows = [(f"`{name}`", kind, about) for name, (kind, about) in CLUSTER_METRICS.items()]
     rows += [(f"`{one.name}`", one.kind, one.help) for one in NODE_METRICS]
-    return _table(("metric", "kind", "about"), rows)
+    return _table(("Metric", "Type", "Description"), rows)
 
 
 def redis() -> str:
     """Commands that the gateway carries out, and those that it refuses."""
     known = ", ".join(f"`{name.decode()}`" for name in sorted(REDIS_COMMANDS))
     rows = [(", ".join(f"`{one}`" for one in names.split()), why) for names, why in REASONS]
-    return f"These commands work: {known}.\n\n{_table(('refused', 'because'), rows)}"
+    return f"Supported commands: {known}.\n\n{_table(('Unsupported commands', 'Reason'), rows)}"
 
 
 def all_settings() -> str:
@@ -153,25 +156,27 @@ def all_settings() -> str:
         rows = []
         for field in fields_of(section):
             changes = f"{name}.{field.name}" in APPLIED_AT_START
-            when = "at a start" if changes else "live" if field.name in ("r", "w", "mode") else "no"
+            when = "on restart" if changes else "live" if field.name in ("r", "w", "mode") else "no"
             default = str(getattr(section(), field.name))
             rows.append((f"`{field.name}`", default, when, field.about))
-        head = ("setting", "default", "can change", "about")
+        head = ("Setting", "Default", "Changeable", "Description")
         parts += [f"## [{name}]", "", about(section), "", _table(head, rows), ""]
     return "\n".join(parts)
 
 
 def pages() -> str:
-    """The pages of the manual, for the README: a row for each folder."""
+    """List every manual page with its description, for the README."""
+    files, descriptions = page_files(), topics()
+    assert sorted(" ".join(PAGE_GROUPS.values()).split()) == list(files), "update PAGE_GROUPS"
     rows = []
-    for purpose, folder in PURPOSES.items():
-        place = f"kvctl/cli/manual/topics/{folder}"
-        names = sorted(path.stem for path in (ROOT / place).glob("*.md"))
-        rows.append((purpose, ", ".join(f"[{name}]({place}/{name}.md)" for name in names)))
-    return _table(("to", "read"), rows)
+    for group, names in PAGE_GROUPS.items():
+        rows.append((f"**{group}**", ""))
+        for name in names.split():
+            rows.append((f"[{name}]({files[name].relative_to(ROOT)})", descriptions[name]))
+    return _table(("Page", "Description"), rows)
 
 
-_PROMISES = {"one_side_writes": "only one side of a cut can write"}
+_PROMISES = {"one_side_writes": "only one side of a network partition accepts writes"}
 """Names in the JSON that say too little in a table."""
 
 
@@ -184,7 +189,7 @@ def guarantees() -> str:
         QuorumConfig(r=1, w=3, mode="strict"),
     )
     promised = [explain(quorum).guarantees for quorum in usual]
-    head = ["promise", *(f"R={one.r} W={one.w} {one.mode}" for one in usual)]
+    head = ["Guarantee", *(f"R={one.r} W={one.w} {one.mode}" for one in usual)]
     rows = [
         [
             _PROMISES.get(names[0].name, names[0].name.replace("_", " ")),
@@ -210,30 +215,30 @@ def _named(first: str, second: str, rows: Iterable[tuple[str, str]]) -> str:
 
 SECTIONS: dict[str, Callable[[], str]] = {
     "commands": lambda: _named(
-        "command", "what it does", ((f"kvctl {one}", it.summary) for one, it in COMMANDS.items())
+        "Command", "Description", ((f"kvctl {one}", it.summary) for one, it in COMMANDS.items())
     ),
     "lab steps": lambda: _named(
-        "step",
-        "what happens",
+        "Step",
+        "Description",
         ((one.usage.replace("|", " or "), one.summary) for one in STEPS.values()),
     ),
     "lab examples": lambda: _table(
-        ("run", "what it shows"), [(f"`{one}`", summary_of(one)) for one in EXAMPLES]
+        ("Example", "What it shows"), [(f"`{one}`", summary_of(one)) for one in EXAMPLES]
     ),
     "lab claims": lambda: _named(
-        "number", "what it counts", ((one.usage, one.summary) for one in MEASURES.values())
+        "Measure", "What it counts", ((one.usage, one.summary) for one in MEASURES.values())
     ),
     "workloads": lambda: _named(
-        "workload", "what clients do", ((name, one.about) for name, one in WORKLOADS.items())
+        "Workload", "Description", ((name, one.about) for name, one in WORKLOADS.items())
     ),
-    "checked guarantees": lambda: _named("guarantee", "what it says", GUARANTEES.items()),
+    "checked guarantees": lambda: _named("Guarantee", "Definition", GUARANTEES.items()),
     "pages": pages,
-    "exit codes": lambda: _table(("code", "meaning"), _members(ExitCode)),
+    "exit codes": lambda: _table(("Code", "Meaning"), _members(ExitCode)),
     "documents": documents,
     "parts of documents": parts_of_documents,
     "events": lambda: _named(
-        "kind",
-        "the node ...",
+        "Kind",
+        "Message",
         ((kind, re.sub(r"{(\w+)}", r"`\1`", it)) for kind, it in EVENT_KINDS.items()),
     ),
     "metrics": metrics,
@@ -242,7 +247,7 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "scenario fields": scenario_fields,
     "requests": lambda: _messages(ClientRequest),
     "replies": lambda: _messages(ReplyMessage),
-    "failures": lambda: _table(("kind", "meaning"), _members(FailureKind)),
+    "failures": lambda: _table(("Kind", "Meaning"), _members(FailureKind)),
     "guarantees": guarantees,
     "levels": levels,
 }

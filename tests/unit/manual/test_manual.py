@@ -9,7 +9,14 @@ import pytest
 
 from kvctl.cli.command_table import COMMANDS
 from kvctl.cli.manual.help import man_page
-from kvctl.cli.manual.manual import topic_text, topics, word_text
+from kvctl.cli.manual.manual import (
+    PAGE_ALIASES,
+    definition_text,
+    find_term,
+    glossary,
+    topic_text,
+    topics,
+)
 from kvctl.dashboard.tui.key_map import GLOBAL_KEYS
 from kvctl_node.errors import InvalidRequestError
 from tests.unit.manual.generated import ROOT, SECTIONS, with_tables
@@ -36,26 +43,51 @@ def test_each_table_from_the_code_stands_in_a_page() -> None:
     assert [name for name in SECTIONS if f"<!-- generated: {name} -->" not in whole] == []
 
 
-@pytest.mark.slow
-def test_a_topic_is_found_by_its_name_and_another_word_leads_to_one() -> None:
-    assert all(
-        topic_text(name).startswith(f"# {name}: {about}") for name, about in topics().items()
-    )
-    assert not any("<!--" in topic_text(name) for name in topics())
-    with pytest.raises(InvalidRequestError, match="no topic 'exits'"):
-        topic_text("exits")
-    with pytest.raises(InvalidRequestError) as refused:
-        topic_text("tombstone")
-    assert "kvctl help glossary" in refused.value.hint
+def test_pages_are_shown_without_their_comments() -> None:
+    assert [name for name in topics() if "<!--" in topic_text(name)] == []
 
 
-def test_a_word_is_explained_by_the_paragraph_that_introduces_it() -> None:
-    clock = word_text("clock")
-    assert clock is not None
-    assert "*dot*" in clock and "If one version has seen all that another has" in clock
-    hint = word_text("hint")
-    assert hint is not None
-    assert "called a *hint*" in hint and hint.endswith("More of it: kvctl help failures.\n")
+@pytest.mark.parametrize("name", ["habits", "members", "speed", "trouble", "words"])
+def test_a_page_still_opens_under_its_earlier_name(name: str) -> None:
+    assert topic_text(name) == topic_text(PAGE_ALIASES[name])
+
+
+@pytest.mark.parametrize(
+    ("name", "suggested"),
+    [("architcture", "architecture"), ("exit", "exit-codes"), ("grafana", "metrics")],
+)
+def test_an_unknown_topic_suggests_a_page(name: str, suggested: str) -> None:
+    with pytest.raises(InvalidRequestError) as rejected:
+        topic_text(name)
+    assert re.findall(r"kvctl help ([a-z-]+)", rejected.value.hint)[0] == suggested
+
+
+def test_part_of_a_word_does_not_count_as_a_mention() -> None:
+    assert "shboa" in topic_text("dashboard")
+    with pytest.raises(InvalidRequestError) as rejected:
+        topic_text("shboa")
+    assert "dashboard" not in rejected.value.hint
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        *("vnode", "VNodes", "split brain", "split-brain", "replication factor", "N", "R", "W"),
+        *("eventual consistency", "consistent hashing", "last write wins", "fault injection"),
+        *("sloppy quorum", "vector clock", "Merkle tree", "tombstone", "owner", "stand-in"),
+    ],
+)
+def test_a_standard_term_is_defined(name: str) -> None:
+    term = find_term(name)
+    assert term is not None
+    assert term.definition in (definition_text(name) or "")
+
+
+def test_every_glossary_entry_is_reachable_and_names_a_page() -> None:
+    pages = topics()
+    for term in glossary():
+        assert term.page in pages, term
+        assert find_term(term.name) == term
 
 
 def test_every_key_of_the_dashboard_is_told() -> None:
