@@ -110,8 +110,8 @@ def _hear(process: subprocess.Popen[str]) -> str:
     line = process.stdout.readline().strip()
     if not line:
         words = process.stderr.read().strip().splitlines()
-        reason = words[-1] if words else f"it ended with code {process.wait()}"
-        raise KvctlError(f"a client of the benchmark failed: {reason}")
+        reason = words[-1] if words else f"exit code {process.wait()}"
+        raise KvctlError(f"a benchmark client failed: {reason}")
     return line
 
 

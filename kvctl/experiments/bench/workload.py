@@ -62,24 +62,27 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def validate(self) -> None:
         """Raises `InvalidRequestError` on the first option that cannot be."""
         if self.workload not in ("put", "get", "mixed"):
-            raise InvalidRequestError(f"the workload is put, get or mixed, not {self.workload!r}.")
+            raise InvalidRequestError(
+                f"the workload must be put, get or mixed, not {self.workload!r}"
+            )
         if self.put_kind not in ("overwrite", "blind"):
-            raise InvalidRequestError(f"puts are overwrite or blind, not {self.put_kind!r}.")
+            raise InvalidRequestError(f"--put must be overwrite or blind, not {self.put_kind!r}")
         if self.in_flight < 1:
-            raise InvalidRequestError("at least one request has to be in flight.")
+            raise InvalidRequestError("--in-flight must be at least 1")
         if self.seconds > SECONDS_MAX:
-            raise InvalidRequestError("a benchmark lasts a day at most.")
+            raise InvalidRequestError("--time must be at most 24 hours")
         if not self.seconds > 0:
-            raise InvalidRequestError(f"the time must be positive, not {self.seconds} seconds.")
+            raise InvalidRequestError(f"--time must be positive, not {self.seconds} seconds")
         if self.value_bytes < VALUE_BYTES_MIN:
             raise InvalidRequestError(
-                f"a value needs {VALUE_BYTES_MIN} bytes at least to be verified, "
-                f"not {self.value_bytes}."
+                f"--value-size {self.value_bytes} is too small: verifying a value requires at "
+                f"least {VALUE_BYTES_MIN} bytes"
             )
         if self.keys < 2 * self.in_flight:
             raise InvalidRequestError(
-                f"{self.keys} keys are too few for {self.in_flight} requests in flight.",
-                hint=f"use at least {2 * self.in_flight}: one request at a time goes to a key.",
+                f"--keys {self.keys} is too small for --in-flight {self.in_flight}",
+                hint=f"use at least {2 * self.in_flight} keys; each key has at most one request in "
+                "flight",
             )
 
 
@@ -157,7 +160,7 @@ class WorkloadClient:
         except KeyboardInterrupt:
             self._measured.interrupted = True  # `run` is over at once
         for sample in self._measured.samples:
-            raise ProtocolError(f"cannot write the keys to measure with: {sample}")
+            raise ProtocolError(f"cannot preload the benchmark keys: {sample}")
 
     def run(self) -> Measurement:
         """Warm up, measure for the given time, take back what is in flight."""
@@ -246,10 +249,13 @@ class WorkloadClient:
                 return complaint
         newest = owned.newest
         if newest > owned.sent:
-            return f"{owned.text} holds value {newest} of {owned.sent} that were written"
+            return f"{owned.text} returned version {newest}, but the latest written is {owned.sent}"
         promised = self._reads_see_acks and not (reply.degraded and self._may_miss_when_degraded)
         if newest < owned.acked and promised:
-            return f"{owned.text} reads as value {newest}, but {owned.acked} was acknowledged"
+            return (
+                f"stale read: {owned.text} returned version {newest} after version {owned.acked} "
+                "was acknowledged"
+            )
         return ""
 
     def _look_inside(self, owned: _OwnedKey, content: bytes, result: GetResult) -> str:
@@ -259,10 +265,10 @@ class WorkloadClient:
             for value in result.values:
                 sequence = self._sequence_of(owned, value)
                 if sequence is None:
-                    return f"{result.text} holds a value that this run did not write there"
+                    return f"{result.text} returned a value that this run never wrote to that key"
                 newest = max(newest, sequence)
         except ProtocolError as error:
-            return f"{result.text} cannot be decoded: {error.message}"
+            return f"cannot decode the value of {result.text}: {error.message}"
         owned.verified, owned.newest = content, newest
         return ""
 

@@ -77,7 +77,7 @@ def measure_echo(seconds: float) -> Yardstick:
         assert server.stdout is not None
         port = server.stdout.readline().strip()
         if not port:
-            raise KvctlError("the echo process of the yardstick did not start.")
+            raise KvctlError("the echo process for --yardstick failed to start")
         return _measure(f"tcp://127.0.0.1:{port}", seconds)
     finally:
         server.kill()
@@ -113,7 +113,7 @@ def _exchange(socket: zmq.Socket[bytes], in_flight: int, seconds: float) -> list
         socket.send(message)
     while outstanding:
         if not poller.poll(_PATIENCE_MS):
-            raise KvctlError("the echo process of the yardstick stopped answering.")
+            raise KvctlError("the echo process for --yardstick stopped responding")
         while outstanding:
             try:
                 socket.recv(zmq.NOBLOCK)

@@ -16,22 +16,34 @@ from kvctl.experiments.bench.bench import BenchReport, remove_keys, run_bench
 from kvctl.experiments.bench.worker import WorkerOrder
 from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.output.terminal.output import Table
+from kvctl.output.text.counts import counted
 from kvctl_node.errors import InvalidRequestError
+
+KEYS_LEFT = "the benchmark keys are still in the store; run `kvctl bench --cleanup` to delete them"
 
 
 class Measured(Struct, frozen=True):
     """What is measured, and how long."""
 
-    workload: Annotated[Literal["put", "get", "mixed"], "What to do."] = "put"
+    workload: Annotated[
+        Literal["put", "get", "mixed"],
+        "Request mix. put: writes only. get: reads only. mixed: alternating reads and writes.",
+    ] = "put"
     put_kind: Annotated[
-        Literal["overwrite", "blind"], "--put", "Puts supersede what is there, or join it."
+        Literal["overwrite", "blind"],
+        "--put",
+        "Type of write. overwrite: replace existing keys. blind: write new keys without a causal "
+        "context.",
     ] = "overwrite"
     in_flight: Annotated[
-        int, "D", "Requests each client has under way (default: 256 in all).", Between(1, 4096)
+        int,
+        "D",
+        "Concurrent requests per client (default: 256 across all clients).",
+        Between(1, 4096),
     ] = 0
-    seconds: Annotated[Seconds, "--time", "How long to measure."] = Seconds(10)
-    value_bytes: Annotated[int, "--value-size", "B", "Bytes of each value.", Between(0)] = 100
-    keys: Annotated[int, "K", "How many different keys.", Between(1)] = 10_000
+    seconds: Annotated[Seconds, "--time", "Duration of the measurement."] = Seconds(10)
+    value_bytes: Annotated[int, "--value-size", "B", "Value size in bytes.", Between(0)] = 100
+    keys: Annotated[int, "K", "Number of distinct keys per client.", Between(1)] = 10_000
 
 
 @command("bench", goes_on=True)
@@ -39,10 +51,14 @@ def bench(
     run: Invocation,
     *,
     what: Measured,
-    clients: Annotated[int, "C", "Client processes.", Between(1, 256)] = 1,
-    yardstick: Annotated[bool, "Also measure a bare echo between two processes here."] = False,
-    keep: Annotated[bool, "Leave the keys in the store (default: delete them)."] = False,
-    cleanup: Annotated[bool, "Measure nothing; delete the keys of all earlier runs."] = False,
+    clients: Annotated[int, "C", "Number of client processes.", Between(1, 256)] = 1,
+    yardstick: Annotated[
+        bool, "Also measure a TCP echo between two local processes as a baseline."
+    ] = False,
+    keep: Annotated[
+        bool, "Keep the benchmark keys instead of deleting them after the run."
+    ] = False,
+    cleanup: Annotated[bool, "Delete the keys left by earlier benchmarks, then exit."] = False,
     target: Target = "",
     r: ReadQuorum = None,
     w: WriteQuorum = None,
@@ -50,20 +66,21 @@ def bench(
 ) -> ExitCode:
     """Measure throughput and latency, verifying every read.
 
-    A closed loop: each client keeps so many requests under way. Every answer is checked; one that
-    is wrong or older than what was acknowledged counts as an error, and the exit code is 1. Ctrl-C
-    ends it early, with what was measured so far.
+    The benchmark is closed-loop: each client keeps a fixed number of requests in flight. Every
+    response is verified. An incorrect or stale value counts as an error, and the command then exits
+    with code 1. Press Ctrl-C to stop early and print the results so far.
 
     Examples:
-      kvctl bench                                    puts for ten seconds
+      kvctl bench                                    write for 10 seconds
       kvctl bench --workload get --time 5s
       kvctl bench --clients 2 --in-flight 128 --yardstick -o json
-      kvctl bench --cleanup                          only remove what earlier ones left
-      kvctl bench --target redis://localhost:6379    another store under the same load
+      kvctl bench --cleanup                          delete keys left by earlier runs
+      kvctl bench --target redis://localhost:6379    run the same load against Redis
     """
     if not target and (r, w) != (None, None):
         raise InvalidRequestError(
-            "-r and -w are for --target.", hint="`kvctl config set r=2` changes a cluster."
+            "-r and -w require --target",
+            hint="to change the quorums of a kvctl cluster, use `kvctl config set r=2`",
         )
     if cleanup:
         with connect(run, target, at) as client:
@@ -79,17 +96,17 @@ def _tell(run: Invocation, report: BenchReport) -> ExitCode:
     """Print the figures, and then raise what has ended the run early."""
     figures = report.to_json()
     rows = [(name, _figure(value)) for name, value in figures.items() if value is not None]
-    run.out.result(figures, Table(("FIGURE", ">VALUE"), rows))
+    run.out.result(figures, Table(("METRIC", ">VALUE"), rows))
     for sample in report.error_samples:
         run.out.warn(sample)
     if report.interrupted:
-        run.out.note("interrupted: its keys are still there; kvctl bench --cleanup deletes them.")
+        run.out.note(f"interrupted; {KEYS_LEFT}")
         raise KeyboardInterrupt
     if report.failure is not None:
-        run.out.note("its keys are still there; kvctl bench --cleanup deletes them.")
+        run.out.note(KEYS_LEFT)
         raise report.failure
     if report.removed:
-        run.out.told(f"its {report.removed:,} keys are deleted.")
+        run.out.told(f"deleted {counted(report.removed, 'benchmark key')}")
     return ExitCode.NO if report.errors else ExitCode.DONE
 
 
