@@ -44,7 +44,7 @@ def _quit(store: Store, answer: Answer, arguments: list[bytes]) -> None:
 
 def _auth(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     if len(arguments) > 3:
-        answer.refuse("AUTH takes a password, or a user and a password.")
+        answer.refuse("syntax error: expected AUTH [username] password")
     elif not store.password and len(arguments) == 2:
         answer.refuse(_NO_PASSWORD)
     elif _log_in(store, answer.session, arguments[1:]):
@@ -85,7 +85,9 @@ def _hello(store: Store, answer: Answer, arguments: list[bytes]) -> None:
             answer.refuse("syntax error in HELLO")
             return
     if not session.authenticated:
-        answer.refuse("HELLO must be called with the password: HELLO 3 AUTH default ...", "NOAUTH")
+        answer.refuse(
+            "HELLO must be called with the password: HELLO 3 AUTH default <password>", "NOAUTH"
+        )
         return
     if len(arguments) > 1:
         session.protocol = answer.protocol = int(arguments[1])
@@ -115,7 +117,7 @@ def _select(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     if arguments[1] == b"0":
         answer.data = OK
     else:
-        answer.refuse("there is one database, number 0; a second cluster is another one.")
+        answer.refuse("only database 0 is supported; use a second cluster for a separate database")
 
 
 def _client(store: Store, answer: Answer, arguments: list[bytes]) -> None:
@@ -137,7 +139,7 @@ def _client(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     elif action == b"LIST":
         answer.say("".join(_client_line(store, one) for one in _listed(store, arguments[2:])))
     else:
-        answer.refuse("CLIENT knows SETNAME, GETNAME, SETINFO, ID, INFO and LIST here.")
+        answer.refuse("CLIENT supports only SETNAME, GETNAME, SETINFO, ID, INFO and LIST")
 
 
 def _listed(store: Store, words: list[bytes]) -> list[Session]:
@@ -190,7 +192,7 @@ def _command(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     elif action == b"DOCS":
         answer.say({})
     else:
-        answer.refuse("COMMAND knows COUNT, LIST, INFO and DOCS here.")
+        answer.refuse("COMMAND supports only COUNT, LIST, INFO and DOCS")
 
 
 def _described(name: bytes, command: Command | None) -> Value:
@@ -238,7 +240,8 @@ def _config(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     """`CONFIG GET`, for the settings of Redis that clients read."""
     if arguments[1].upper() != b"GET" or len(arguments) < 3:
         answer.refuse(
-            "CONFIG GET reads settings; kvctl config set NAME=VALUE changes those of the cluster."
+            "CONFIG supports only GET <pattern>; use `kvctl config set NAME=VALUE` to change "
+            "cluster settings"
         )
         return
     settings = {

@@ -6,7 +6,7 @@ from typing import Final
 
 from kvctl.client.client_clock import monotonic
 from kvctl.cluster.gateway.connection_commands import CONNECTION_COMMANDS, FOR_STRANGERS
-from kvctl.cluster.gateway.key_commands import KEY_COMMANDS, NO_STEP, SIBLING_COMMANDS
+from kvctl.cluster.gateway.key_commands import KEY_COMMANDS, NO_EXPIRY, NO_STEP, SIBLING_COMMANDS
 from kvctl.cluster.gateway.listing_commands import LISTING_COMMANDS
 from kvctl.cluster.gateway.replies import failure
 from kvctl.cluster.gateway.session import Answer, RefusedMulti, Session
@@ -44,18 +44,17 @@ _NO_CLUSTER = "This instance has cluster support disabled"
 
 REASONS: Final = (
     (_ONE_STEP, NO_STEP),
-    (_TIME, "no key expires here: a replica that was away would bring it back."),
+    (_TIME, NO_EXPIRY),
     (
         _TRANSACTIONS,
-        "a store without a leader has no order of writes over several keys, which that needs. "
-        "Pipelines work without a transaction.",
+        "a leaderless store cannot order writes across keys; use a pipeline without a transaction",
     ),
     (
         _OTHER_VALUES,
-        "values are strings here; a list in one would lose what is added to it at the same time.",
+        "values are plain strings, and a collection stored as one would lose concurrent updates",
     ),
-    (_CHANNELS, "the gateway has no channels; kvctl events -f tells what happens."),
-    (_ALL_KEYS, "nothing deletes all keys at once; kvctl down --purge removes a cluster."),
+    (_CHANNELS, "the gateway has no channels; use `kvctl events -f` to follow cluster activity"),
+    (_ALL_KEYS, "the gateway has no bulk delete; use `kvctl down --purge` to remove the cluster"),
 )
 """Redis commands whose guarantees a leaderless store cannot give, and why."""
 REFUSED: Final = {name.encode(): reason for names, reason in REASONS for name in names.split()}
@@ -101,13 +100,15 @@ def _refuse(answer: Answer, name: bytes) -> None:
     if session.multi is not None:
         session.multi.tell()
         if name not in (b"EXEC", b"DISCARD"):
-            answer.refuse(f"{words} was not carried out, as MULTI was refused; DISCARD ends that.")
+            answer.refuse(
+                f"{words} was not executed because MULTI was rejected; send DISCARD to continue"
+            )
             return
         session.multi = None
     elif name == b"MULTI":
-        session.multi = RefusedMulti(answer, f"{words} is refused: {reason}", monotonic())
+        session.multi = RefusedMulti(answer, f"{words} is not supported: {reason}", monotonic())
         return
     if reason is None:
-        answer.refuse(f"unknown command '{words}'; COMMAND LIST names those there are.")
+        answer.refuse(f"unknown command '{words}'; use COMMAND LIST to see the supported commands")
     else:
-        answer.refuse(f"{words} is refused: {reason}")
+        answer.refuse(f"{words} is not supported: {reason}")

@@ -35,7 +35,7 @@ def _context(store: Store, answer: Answer, arguments: list[bytes]) -> None:
 def _resolve(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     _, key, value, *token = arguments
     if len(token) > 1:
-        answer.refuse("KV.RESOLVE takes a key, a value, and the token of KV.CONTEXT or none.")
+        answer.refuse("syntax error: expected KV.RESOLVE key value [token from KV.CONTEXT]")
     elif token:
         context = token[0].decode("ascii", "replace")
         store.keys.put_over(key, value, context, answer.session.w, answer.take_stored)
@@ -51,7 +51,9 @@ def _quorum(store: Store, answer: Answer, arguments: list[bytes]) -> None:
         return
     numbers = [number_in(word) for word in arguments[1:]]
     if len(numbers) != 2 or not all(0 <= one <= usual.n for one in numbers):
-        answer.refuse(f"KV.QUORUM takes R and W, from 1 to {usual.n}; 0 is the cluster's own.")
+        answer.refuse(
+            f"KV.QUORUM requires R and W, each from 1 to {usual.n}, or 0 for the cluster default"
+        )
         return
     session.r, session.w = (one or None for one in numbers)
     answer.data = OK
@@ -65,18 +67,15 @@ SIBLING_COMMANDS = {
 }
 
 
-NO_STEP = (
-    "a store without a leader cannot read and write a key in one step: another client could write "
-    "in between."
-)
+NO_STEP = "a leaderless store cannot read and write a key atomically"
+NO_EXPIRY = "keys never expire because a replica that was down could resurrect an expired key"
 _SET_OPTIONS = {
-    b"NX": f"SET NX is refused: {NO_STEP}",
-    b"XX": f"SET XX is refused: {NO_STEP}",
-    b"GET": f"SET GET is refused: {NO_STEP}",
+    b"NX": f"SET NX is not supported: {NO_STEP}",
+    b"XX": f"SET XX is not supported: {NO_STEP}",
+    b"GET": f"SET GET is not supported: {NO_STEP}",
     **dict.fromkeys(
         (b"EX", b"PX", b"EXAT", b"PXAT", b"KEEPTTL"),
-        "SET with a time is refused: no key expires here, because a replica that was away would "
-        "bring it back.",
+        f"SET with a TTL is not supported: {NO_EXPIRY}",
     ),
 }
 
@@ -128,7 +127,7 @@ def _get(store: Store, answer: Answer, arguments: list[bytes]) -> None:
 def _set(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     if len(arguments) > 3:
         option = arguments[3].upper()
-        answer.refuse(_SET_OPTIONS.get(option, "SET takes a key and a value here, and no options."))
+        answer.refuse(_SET_OPTIONS.get(option, "SET options are not supported; use SET key value"))
         return
     store.keys.put(arguments[1], arguments[2], answer.session.w, answer.take_stored)
 

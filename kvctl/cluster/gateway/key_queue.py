@@ -116,7 +116,7 @@ class KeyQueue:
         step = self._under_way[key]
         left_s = step.since + ANSWER_S - self._now
         if left_s < ATTEMPT_LEAST_S:
-            reason = "the requests before this one took all of its time, and it was not sent."
+            reason = "the request timed out in the queue behind earlier requests and was not sent"
             self._end(key, UnavailableError(reason))
             return True
         if not self._batch.room:

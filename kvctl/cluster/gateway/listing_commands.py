@@ -132,7 +132,9 @@ def _scan(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     cursor, count = number_in(arguments[1]), number_in(words.pop(b"COUNT", b"%d" % _COUNT))
     pattern, kind = Pattern(words.pop(b"MATCH", b"*")), words.pop(b"TYPE", b"string")
     if words or len(arguments) % 2:
-        answer.refuse("syntax error: SCAN takes a cursor, MATCH, COUNT and TYPE.")
+        answer.refuse(
+            "syntax error: expected SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]"
+        )
     elif not 0 <= cursor < partitions:
         answer.refuse("invalid cursor")
     elif count < 1:

@@ -45,8 +45,8 @@ def conflict(key: bytes, count: int) -> bytes:
     """The reply to a read of one value, if the key has several (siblings)."""
     name = key.decode()
     return error(
-        f"{name} has {count} siblings: KV.SIBLINGS shows them, KV.RESOLVE KEY VALUE settles on one "
-        "value.",
+        f"{name} has {count} siblings; list them with KV.SIBLINGS, or replace them with "
+        "KV.RESOLVE KEY VALUE",
         "CONFLICT",
     )
 

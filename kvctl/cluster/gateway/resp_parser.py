@@ -104,11 +104,11 @@ class RespParser:
                 return None
             if buffer[self._at] != _ARRAY:
                 return self._next_line()
-            count = self._number("the number of arguments")
+            count = self._number("the argument count")
             if count is None:
                 return None
             if count > (ARGUMENTS_MAX if self.trusted else STRANGER_ARGUMENTS_MAX):
-                raise FrameError(f"a command cannot have {count} arguments.")
+                raise FrameError(f"too many arguments ({count})")
             if not count:
                 return []
             self._missing, self._arguments = count, []
@@ -117,19 +117,19 @@ class RespParser:
             if before >= len(buffer):
                 return None
             if buffer[before] != _BULK:
-                raise FrameError(f"expected '$', got {buffer[before : before + 1]!r}.")
-            size = self._number("the length of an argument")
+                raise FrameError(f"expected '$', got {buffer[before : before + 1]!r}")
+            size = self._number("the argument length")
             if size is None:
                 return None
             if size > (ARGUMENT_BYTES_MAX if self.trusted else STRANGER_BYTES_MAX):
-                raise FrameError(f"an argument cannot have {size} bytes.")
+                raise FrameError(f"argument is too large ({size} bytes)")
             start = self._at
             end = start + size
             if len(buffer) < end + 2:
                 self._at = before
                 return None
             if buffer[end : end + 2] != _END:
-                raise FrameError("an argument is longer than its length says.")
+                raise FrameError("argument is longer than its declared length")
             self._arguments.append(buffer[start:end])
             self._at = end + 2
             self._missing -= 1
@@ -141,11 +141,11 @@ class RespParser:
         end = self._buffer.find(_END, start, start + _DIGITS_MAX + 2)
         if end < 0:
             if len(self._buffer) - start >= _DIGITS_MAX + 2:
-                raise FrameError(f"{what} is not a number.")
+                raise FrameError(f"{what} is not a number")
             return None
         digits = self._buffer[start:end]
         if not digits.isdigit():
-            raise FrameError(f"{what} is not a number: {digits!r}.")
+            raise FrameError(f"{what} is not a number: {digits!r}")
         self._at = end + 2
         return int(digits)
 
@@ -153,13 +153,13 @@ class RespParser:
         end = self._buffer.find(b"\n", self._at, self._at + LINE_BYTES_MAX)
         if end < 0:
             if len(self._buffer) - self._at >= LINE_BYTES_MAX:
-                raise FrameError("a line without an end is not a command.")
+                raise FrameError("inline command is too long")
             return None
         words = _words(self._buffer[self._at : end])
         self._at = end + 1
         if words and (words[-1].startswith(b"HTTP/") or words[0].lower() == b"host:"):
             # A web page can make a browser send HTTP here, with commands in the body.
-            raise FrameError("this is not a web server.")
+            raise FrameError("received an HTTP request on the Redis port")
         return words
 
 
@@ -177,7 +177,7 @@ def _words(line: bytes) -> list[bytes]:
     while at < len(line):
         found = _WORD.match(line, at)
         if found is None:
-            raise FrameError("unbalanced quotes in request.")
+            raise FrameError("unbalanced quotes in request")
         plain, double, single = found.groups(b"")
         words.append(plain + _ESCAPE.sub(_unescaped, double) + single.replace(b"\\'", b"'"))
         at = found.end()

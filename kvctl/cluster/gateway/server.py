@@ -51,7 +51,7 @@ def run_gateway(directory: ClusterDirectory) -> None:
     try:
         listener = socket.create_server((HOST, settings.port), backlog=BACKLOG)
     except OSError as error:
-        raise ConfigError(f"cannot listen on port {settings.port}: {error.strerror}.") from error
+        raise ConfigError(f"cannot listen on port {settings.port}: {error.strerror}") from error
     listener.setblocking(False)
     with Client(config, directory.keys, timeout_s=ANSWER_S) as client:
         store = Store(

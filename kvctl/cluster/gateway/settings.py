@@ -32,10 +32,10 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
             [word, *_] = Path(self.password_file).read_bytes().splitlines() or [b""]
         except OSError as error:
             raise ConfigError(
-                f"cannot read the password in {self.password_file}: {error.strerror}."
+                f"cannot read password file {self.password_file}: {error.strerror}"
             ) from error
         if not word:
-            raise ConfigError(f"{self.password_file} has no password in its first line.")
+            raise ConfigError(f"the first line of password file {self.password_file} is empty")
         return word
 
 
