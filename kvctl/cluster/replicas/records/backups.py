@@ -70,7 +70,8 @@ def refuse_backup_in(directory: Path) -> None:
     """Raises `InvalidRequestError` if there is one."""
     if (directory / SUMMARY).exists():
         raise InvalidRequestError(
-            f"there is a backup in {directory}.", hint="choose another directory, or delete it."
+            f"{directory} already contains a backup",
+            hint="choose another directory, or delete the existing backup",
         )
 
 
@@ -145,13 +146,13 @@ def read_summary(directory: Path) -> Summary:
         summary = msgspec.json.decode((directory / SUMMARY).read_bytes(), type=Summary)
         digest = _checksum(directory / RECORDS)
     except FileNotFoundError as error:
-        raise InvalidRequestError(f"there is no complete backup in {directory}.") from error
+        raise InvalidRequestError(f"{directory} does not contain a complete backup") from error
     except UNREADABLE as error:
-        raise InvalidRequestError(f"{directory / SUMMARY} is damaged.") from error
+        raise InvalidRequestError(f"{directory / SUMMARY} is corrupt") from error
     if summary.format > FORMAT:
-        raise InvalidRequestError(f"{directory} was written by a newer version of kvctl.")
+        raise InvalidRequestError(f"{directory} was written by a newer version of kvctl")
     if digest != summary.sha256:
-        raise InvalidRequestError(f"{directory / RECORDS} is damaged: its checksum is another.")
+        raise InvalidRequestError(f"{directory / RECORDS} is corrupt: checksum mismatch")
     return summary
 
 
@@ -181,8 +182,8 @@ class Restorer(Loader):
         client = self._client
         if not replace and next(client.scan(keys_only=True, limit=1), None) is not None:
             raise InvalidRequestError(
-                "the cluster is not empty.",
-                hint="--replace overwrites what is there, and deletes what the backup lacks.",
+                "the cluster is not empty",
+                hint="use --replace to overwrite existing keys and delete those not in the backup",
             )
         with gzip.open(directory / RECORDS) as unpacked:
             self.load(client, self._look_up(read_lines(cast("IO[bytes]", unpacked))), on_line)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, ClassVar
 
 from kvctl.cluster.replicas.records.record_lines import LINE_BYTES_MAX, LoadedRecord, parse_record
 from kvctl.errors import ClusterUnreachableError
+from kvctl.output.text.counts import counted
 from kvctl.output.text.durations import format_duration
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
@@ -39,7 +40,7 @@ class Loader:
 
     silent: ClassVar[tuple[type[StoreError], ...]] = (IndeterminateError,)
     """Errors of which a long row means that the store is gone."""
-    silent_hint = "kvctl status and kvctl faults may say why."
+    silent_hint = "check `kvctl status` and `kvctl faults` for the cause"
 
     def __init__(self, on_refusal: OnRefusal, *, in_flight: int, w: int | None = None) -> None:
         self.in_flight = in_flight
@@ -88,7 +89,7 @@ class Loader:
         """Submit one line (None: it was too long); blocks while too much is in flight."""
         try:
             if line is None:
-                raise InvalidRequestError(f"the line is longer than {LINE_BYTES_MAX} bytes.")
+                raise InvalidRequestError(f"the line is longer than {LINE_BYTES_MAX} bytes")
             record = parse_record(line, self.ignored)
         except InvalidRequestError as error:
             self.refuse(number, getattr(error, "key", ""), error)
@@ -126,7 +127,7 @@ class Loader:
         self._doubts = self._doubts + 1 if isinstance(error, self.silent) else 0
         if self._doubts > self.in_flight + DOUBTS_MORE and self.unreachable is None:
             self.unreachable = ClusterUnreachableError(
-                "no write is acknowledged any more.", hint=self.silent_hint
+                "the store has stopped acknowledging writes", hint=self.silent_hint
             )
         if error is None:
             fate.stored += 1
@@ -135,9 +136,9 @@ class Loader:
             fate.failed = True
             if fate.stored and not isinstance(error, ClusterUnreachableError):
                 error = IndeterminateError(
-                    f"only {fate.stored} of its {fate.versions} versions were stored: "
+                    f"stored only {fate.stored} of the record's {fate.versions} siblings: "
                     f"{error.message}",
-                    hint=f"load it again, which restores it whole. {error.hint}".strip(),
+                    hint=_joined("load the record again to store all of its siblings", error.hint),
                 )
             self.refuse(number, key, error)
 
@@ -163,8 +164,8 @@ class Loader:
             return unreachable
         return IndeterminateError(
             f"{unreachable.message.rstrip('.')}; "
-            f"{self.indeterminate} records may have been stored.",
-            hint=f"load them again once the nodes answer. {unreachable.hint}".strip(),
+            f"{counted(self.indeterminate, 'record')} may or may not have been stored",
+            hint=_joined("repeat the load when the nodes are reachable", unreachable.hint),
         )
 
     def counts(self) -> dict[str, int]:
@@ -175,13 +176,19 @@ class Loader:
         records = "1 record" if self.loaded == 1 else f"{self.loaded} records"
         parts = [f"{records} loaded in {format_duration(max(self.seconds, 0.001))}"]
         if self.refused:
-            parts.append(f"{self.refused} refused")
+            parts.append(f"{self.refused} rejected")
         if self.indeterminate:
-            parts.append(f"{self.indeterminate} may or may not have been stored: load them again")
+            parts.append(f"{self.indeterminate} may or may not have been stored (load them again)")
         unnamed = self.refused + self.indeterminate - self._named
+        summary = ", ".join(parts)
         if unnamed > 0 and self._named == REFUSALS_NAMED_MAX:
-            parts.append(f"of which {unnamed} are not named")
-        return ", ".join(parts) + "."
+            return f"{summary}; {counted(unnamed, 'error')} not shown"
+        return summary
+
+
+def _joined(hint: str, other: str) -> str:
+    """Append a second hint, which may be empty."""
+    return f"{hint}; {other}" if other else hint
 
 
 def delete_found(client: Client, found: Iterable[GetResult], *, w: int | None = None) -> int:

@@ -41,7 +41,7 @@ _UNPACKERS = {
     "compressed with xz": "xz -dc",
     "a zip archive": "unzip -p",
 }
-_HINT = 'a record is {"key": "...", "value": "..."}.'
+_HINT = 'write each record as {"key": "...", "value": "..."}'
 _MENDS = {
     "got `": "jq -c '[.] | flatten[] | (.key, .value | values) |= tostring' FILE | kvctl load "
     "stores numbers and objects as text.",
@@ -118,12 +118,12 @@ def parse_record(line: bytes, ignored: set[str] | None = None) -> LoadedRecord:
     key, record = _record_in(line, set() if ignored is None else ignored)
     if record.siblings is None:
         if record.value is None:
-            raise RefusedRecordError(key, "the record has no value.")
+            raise RefusedRecordError(key, "the record has no value")
         return LoadedRecord(key, (_bytes_in(key, record),))
     if not record.siblings:
-        raise RefusedRecordError(key, "the record has no versions.")
+        raise RefusedRecordError(key, "the record has an empty list of siblings")
     if record.value is not None:
-        raise RefusedRecordError(key, "the record has a value and siblings: which counts?")
+        raise RefusedRecordError(key, "a record cannot have both a value and siblings")
     return LoadedRecord(key, tuple(_version(key, each) for each in record.siblings))
 
 
@@ -136,7 +136,7 @@ def parse_kept(line: bytes) -> tuple[str, KeptObject]:
     siblings = record.siblings or []
     dots = [one.dot for one in siblings if one.dot is not None]
     if not siblings or len(dots) < len(siblings):
-        raise RefusedRecordError(key, "this is no record of a backup: it has no versions.")
+        raise RefusedRecordError(key, "invalid backup record: version information is missing")
     found = zip(dots, siblings, strict=True)
     versions = tuple((*dot, _version(key, one)) for dot, one in sorted(found, key=itemgetter(0)))
     return key, KeptObject(dict(siblings[0].version), versions)
@@ -161,18 +161,18 @@ def _record_in(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
     except UNREADABLE as error:
         if line == UNCLOSED:
             raise InvalidRequestError(
-                "the array that begins here has no closing ]: records may be missing.",
-                hint="see whether the file was cut off; loading the whole one again is safe.",
+                "the array that starts on this line has no closing ]; records may be missing",
+                hint="check whether the file is truncated; reloading the complete file is safe",
             ) from error
         reason = why_unreadable(error, line)
         mends = [mend for part, mend in _MENDS.items() if part in reason and line[:1] == b"{"]
         raise InvalidRequestError(
-            f"this is not a record: {reason}.", hint=mends[0] if mends else _HINT
+            f"invalid record: {reason}", hint=mends[0] if mends else _HINT
         ) from error
     if record.key is not None:
         return record.key, record
     if record.key_base64 is None:
-        told = "this is not a record: it has no field `key`."
+        told = "invalid record: missing field `key`"
         raise InvalidRequestError(told, hint=_WITHOUT_KEY)
     key = _unpacked(record.key_base64, record.key_base64, "key")
     return key.decode("utf-8", "surrogateescape"), record
@@ -182,7 +182,7 @@ def _version(key: str, one: _VersionLine) -> bytes | None:
     if one.deleted:
         return None
     if one.value is None:
-        raise RefusedRecordError(key, "a version has no value and is not marked deleted.")
+        raise RefusedRecordError(key, "a sibling has no value and is not marked as deleted")
     return _bytes_in(key, one)
 
 
@@ -195,7 +195,7 @@ def _unpacked(key: str, text: str, what: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
     except ValueError as error:
-        raise RefusedRecordError(key, f"the {what} is not base64.") from error
+        raise RefusedRecordError(key, f"the {what} is not valid base64") from error
 
 
 def record_document(result: GetResult) -> dict[str, Any]:
@@ -221,16 +221,16 @@ def read_lines(stream: IO[bytes], file: str = "-") -> Iterator[Text]:
             # One sentence for a whole table, instead of one for each of its lines.
             if number == 1 and text is not None and _HEADING.match(text):
                 way = _from_table(text.decode(errors="replace"), file)
-                raise InvalidRequestError("the records are a table, not JSON.", hint=way)
+                raise InvalidRequestError("the input looks like CSV or TSV, not JSON", hint=way)
             yield number, text
     except ForeignEncodingError as error:
         words = _UNPACKERS[error.encoding].split() + [file] * (file != "-")
         raise InvalidRequestError(
-            f"the records are {error.encoding}, not UTF-8 text.",
+            f"the input is {error.encoding}, not UTF-8 text",
             hint=f"{command(*words)} | kvctl load reads them.",
         ) from error
     except UnicodeDecodeError as error:
-        raise InvalidRequestError(f"the records are damaged {error.encoding}.") from error
+        raise InvalidRequestError(f"the input is not valid {error.encoding}") from error
 
 
 def _from_table(heading: str, file: str) -> str:
