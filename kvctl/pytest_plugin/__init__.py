@@ -92,9 +92,10 @@ def pytest_runtest_makereport(
 
 @pytest.fixture
 def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[..., Cluster]]:
-    """Starts clusters: `factory(nodes=5, mode="strict")`, arguments as of `kvctl.Cluster`.
+    """Return a function that starts a cluster, such as `factory(nodes=5, mode="strict")`.
 
-    Each serves when it is returned, and all are removed after the test.
+    The function takes the same arguments as `kvctl.Cluster` and returns once the cluster is ready.
+    Every cluster it starts is removed after the test.
     """
     started: list[Cluster] = []
     request.config.stash[RUNNING]["kvctl_cluster_factory"] = started
@@ -110,19 +111,20 @@ def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[.
 
 @pytest.fixture
 def kvctl_cluster(kvctl_cluster_factory: Callable[..., Cluster]) -> Cluster:
-    """A cluster of three nodes, for this test alone."""
+    """Start a dedicated three-node cluster for this test."""
     return kvctl_cluster_factory(nodes=3)
 
 
 @pytest.fixture
 def kvctl_check(tmp_path: Path, request: pytest.FixtureRequest) -> Callable[..., Verdict]:
-    """Puts a store to the test as `kvctl check` does: `kvctl_check("set", time="20s")`.
+    """Return a function that runs `kvctl check`, such as `kvctl_check("set", time="20s")`.
 
-    `faults` and `demand` as the options of these names take them; `cluster`: a running
-    `kvctl.Cluster`, else one is started for the check; other options are fields of
-    `kvctl.experiments.check.run.plan.Plan`. The test fails with the first lines of the report
-    unless the verdict is valid. The files of the run are in the test's `tmp_path`, and their
-    directory is a property of the test in JUnit reports.
+    `faults` and `demand` accept the same values as `--faults` and `--demand`. Pass a running
+    `kvctl.Cluster` as `cluster`, or omit it to use a temporary cluster. Other keyword arguments set
+    fields of `kvctl.experiments.check.run.plan.Plan`.
+
+    If the verdict is not valid, the test fails with a summary of it. The run's files are saved
+    under `tmp_path`, and their directory is recorded as a test property in JUnit reports.
     """
     from kvctl.pytest_plugin.checks import checking  # noqa: PLC0415 - loads all of `kvctl check`
 

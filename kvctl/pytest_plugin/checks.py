@@ -45,7 +45,7 @@ def checking(folder: Path, properties: list[tuple[str, object]]) -> Callable[...
         # As `record_property` does it, which warns of the usual kind of JUnit reports.
         properties.append(("kvctl_check", str(out)))
         if verdict.result is not Result.VALID:
-            lines = [*summary_lines(verdict), f"the history is in {out}."]
+            lines = [*summary_lines(verdict), f"saved the history in {out}"]
             pytest.fail("\n".join(lines), pytrace=False)
         return verdict
 

@@ -24,11 +24,15 @@ if TYPE_CHECKING:
     from kvctl.cluster.cluster import Cluster
 
 OPTIONS: dict[str, tuple[type[int] | type[str], str]] = {
-    "nodes": (int, "how many nodes a shared cluster has"),
-    "replicas": (int, "how many copies of each key it keeps (N)"),
-    "r": (int, "how many of them answer a read (R)"),
-    "w": (int, "how many of them store a write (W)"),
-    "mode": (str, "strict or sloppy"),
+    "nodes": (int, "Number of nodes in the shared cluster."),
+    "replicas": (int, "Replication factor (N) of the shared cluster."),
+    "r": (int, "Read quorum (R) of the shared cluster."),
+    "w": (int, "Write quorum (W) of the shared cluster."),
+    "mode": (
+        str,
+        "Quorum mode of the shared cluster. sloppy: fallback nodes count toward R and W. "
+        "strict: only primary replicas do.",
+    ),
 }
 """Each is a `--kvctl-NAME` of the command line and a `kvctl_NAME` of the ini file."""
 
@@ -82,14 +86,14 @@ SHARED = pytest.StashKey[SharedClusters]()
 
 
 def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Cluster]]:
-    """A session fixture: one running cluster for all tests, with pytest-xdist one for each worker.
+    """Create a session fixture for a cluster that all tests share (one per pytest-xdist worker).
 
-    `options` are those of `kvctl.Cluster`.
+    `options` are passed to `kvctl.Cluster`.
     """
 
     @pytest.fixture(scope="session")
     def keep_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-        """A cluster that runs until the end of the session; each test has it as new."""
+        """Return the session's shared cluster, which is reset before each test."""
         with kvctl.Cluster(**{**_configured(request.config), **options}) as cluster:
             name = request.fixturename
             assert name is not None
@@ -103,14 +107,14 @@ def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Clu
 
 
 def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[Client]]:
-    """A function fixture: a new client of the cluster that the fixture named `proc` keeps.
+    """Create a function-scoped fixture for a client of the cluster fixture named `proc`.
 
-    When it is made all faults are healed, all nodes run, and no key is left.
+    The fixture first heals all faults, starts all nodes and deletes all keys.
     """
 
     @pytest.fixture
     def begin_afresh(request: pytest.FixtureRequest) -> Iterator[Client]:
-        """A client of the shared cluster, which is healed, complete and empty."""
+        """Return a client of the shared cluster, which is reset to a healthy, empty state."""
         cluster: Cluster = request.getfixturevalue(proc)
         request.config.stash[SHARED].renew(cluster)
         # A test that names only this fixture is not known to use the other.
@@ -133,5 +137,5 @@ def _configured(config: pytest.Config) -> dict[str, int | str]:
         try:
             found[name] = kind(text)
         except ValueError as error:
-            raise pytest.UsageError(f"kvctl_{name} must be a number, not {text!r}.") from error
+            raise pytest.UsageError(f"kvctl_{name} must be an integer, not {text!r}") from error
     return found

@@ -40,7 +40,7 @@ def _text(lines: Iterator[str]) -> str:
     try:
         return "\n".join(lines) or "none"
     except StoreError as error:
-        return f"not known: {error.message}"
+        return f"unavailable: {error.message}"
 
 
 def _events(cluster: Cluster, since_ms: int) -> Iterator[str]:
@@ -64,7 +64,7 @@ def told_request(pending: Pending) -> str:
     elif isinstance(request, ClientPut):
         words = f"del {key}" if request.value is None else f"put {key} {_brief(request.value)}"
     if not pending.done:
-        return f"{words}: no answer yet"
+        return f"{words}: no response yet"
     took_ms = (pending.finished_at - pending.started_at) * 1000
     return f"{words}: {_answer(pending)} ({took_ms:.0f} ms)"
 
