@@ -29,7 +29,7 @@ when an earlier kvctl would fail on what this one writes. 1: kvctl 0.1.0 and 0.2
 DEFAULT_CLUSTER = "default"
 REMOVED_MARK = ".removed-"
 """In the name of a directory that is being deleted; `doctor` finishes what was interrupted."""
-_HOME_HINT = "set KVCTL_HOME to a directory where kvctl can keep its clusters."
+_HOME_HINT = "set KVCTL_HOME to a directory where kvctl can store its clusters"
 REMOVED_FOLDER = "removed"
 """In a cluster's directory: disks that were given up, for whoever wants to look."""
 _MADE_BY_KVCTL = frozenset(
@@ -51,20 +51,23 @@ def home_directory() -> Path:
         try:
             chosen.encode()
         except UnicodeEncodeError as error:  # `cluster.json` is JSON, and says where it was made
-            raise HomeError(f"KVCTL_HOME is no UTF-8 text: {chosen}.") from error
+            raise HomeError(f"KVCTL_HOME is not valid UTF-8: {chosen}") from error
         try:
             return Path(chosen).expanduser().absolute()
         except RuntimeError as error:
             raise HomeError(
-                f"KVCTL_HOME names nobody's home: {chosen}.", hint="give it as a whole path."
+                f"cannot expand the home directory in KVCTL_HOME: {chosen}",
+                hint="set KVCTL_HOME to an absolute path",
             ) from error
     state = os.environ.get("XDG_STATE_HOME")
     if state and not Path(state).is_absolute():
         # It would be another place in every working directory.
-        raise HomeError(f"XDG_STATE_HOME is not a whole path: {state}.", hint=_HOME_HINT)
+        raise HomeError(f"XDG_STATE_HOME is not an absolute path: {state}", hint=_HOME_HINT)
     from platformdirs import user_state_path  # noqa: PLC0415 - not with KVCTL_HOME: it costs 5 ms
 
-    no_home = HomeError("this user has no home directory to keep clusters in.", hint=_HOME_HINT)
+    no_home = HomeError(
+        "cannot store clusters: the current user has no home directory", hint=_HOME_HINT
+    )
     try:
         path = user_state_path("kvctl")
     except RuntimeError as error:
@@ -90,7 +93,7 @@ class MadeAt(NamedTuple):
         inode, _, rest = text.partition(":")
         changed_ns, _, path = rest.partition(":")
         if not (inode.isdigit() and changed_ns.isdigit() and path):
-            raise ConfigError(f"made_at is {text!r}, which names no place.")
+            raise ConfigError(f"invalid made_at value {text!r}: expected INODE:CTIME:PATH")
         return cls(int(inode), int(changed_ns), Path(path))
 
     def __str__(self) -> str:
@@ -151,9 +154,9 @@ class ClusterDirectory:
         config = self.load_copy()
         if self.is_copy(config):
             raise CopiedClusterError(
-                f"{self.path} was copied from {MadeAt.parse(config.made_at).path}, "
-                "and has that cluster's keys and ports.",
-                hint=f"kvctl -c {self.name} up makes it a cluster of its own.",
+                f"{self.path} was copied from {MadeAt.parse(config.made_at).path} and still uses "
+                "the encryption keys and ports of that cluster",
+                hint=f"run `kvctl -c {self.name} up` to make it an independent cluster",
             )
         return config
 
@@ -162,7 +165,7 @@ class ClusterDirectory:
         try:
             status = self.format_path.stat()
         except OSError as error:
-            raise HomeError(f"cannot read {self.format_path}: {error.strerror}.") from error
+            raise HomeError(f"cannot read {self.format_path}: {error.strerror}") from error
         return MadeAt(status.st_ino, status.st_ctime_ns, self.path)
 
     def is_copy(self, config: ClusterConfig) -> bool:
@@ -178,8 +181,9 @@ class ClusterDirectory:
         except ConfigError as error:
             if not self.exists():
                 raise ClusterNotFoundError(
-                    f"there is no cluster {self.name!r}.",
-                    hint=f"kvctl -c {self.name} up makes one; kvctl ls lists those there are.",
+                    f"cluster {self.name!r} does not exist",
+                    hint=f"run `kvctl -c {self.name} up` to create it, or `kvctl ls` to list "
+                    "clusters",
                 ) from error
             if is_later(self.written_by()):
                 raise self._newer() from error
@@ -197,11 +201,12 @@ class ClusterDirectory:
         except FileNotFoundError:
             return 0
         except (OSError, UnicodeDecodeError) as error:
-            raise HomeError(f"cannot read {self.format_path}.") from error
+            raise HomeError(f"cannot read {self.format_path}") from error
         if not text.strip().isdigit():
             raise HomeError(
-                f"{self.format_path} does not hold a version number.",
-                hint=f"it should say {FORMAT_VERSION}; kvctl doctor --fix writes it again.",
+                f"{self.format_path} does not contain a valid format version",
+                hint="run `kvctl doctor --fix` to rewrite the file with format version "
+                f"{FORMAT_VERSION}",
             )
         return int(text)
 
@@ -213,10 +218,11 @@ class ClusterDirectory:
             return ""
 
     def _newer(self) -> NewerFormatError:
-        writer = self.written_by() or "a later version"
+        writer = self.written_by()
+        newer = f"kvctl {writer}" if writer else "a newer kvctl release"
         return NewerFormatError(
-            f"the cluster {self.name} was written by kvctl {writer}, and this is {VERSION}.",
-            hint=f"install {writer} or later; nothing was changed.",
+            f"cluster {self.name!r} was written by {newer} and cannot be opened by {VERSION}",
+            hint=f"upgrade to {newer}{' or later' if writer else ''}; nothing was changed",
         )
 
     def save(self, config: ClusterConfig) -> ClusterConfig:
@@ -244,7 +250,7 @@ class ClusterDirectory:
                 with self.format_path.open("r+b") as file:
                     file.write(content)
         except OSError as error:
-            raise HomeError(f"cannot write {self.format_path}: {error.strerror}.") from error
+            raise HomeError(f"cannot write {self.format_path}: {error.strerror}") from error
 
     def write_format(self) -> None:
         """Say which layout this directory has."""
@@ -263,7 +269,7 @@ class ClusterDirectory:
         except FileNotFoundError:
             return []
         except OSError as error:
-            raise HomeError(f"cannot read {self.path}: {error.strerror}.") from error
+            raise HomeError(f"cannot read {self.path}: {error.strerror}") from error
         return [
             name
             for name in names
@@ -275,8 +281,9 @@ class ClusterDirectory:
         foreign = [] if self.exists() else self.foreign_entries()
         if foreign:
             raise HomeError(
-                f"{self.path} is no cluster, and holds what kvctl did not make: {foreign[0]}.",
-                hint=f"choose another name with -c, or {_HOME_HINT}",
+                f"{self.path} is not a cluster directory and contains files that kvctl did not "
+                f"create, such as {foreign[0]}",
+                hint=f"choose another cluster name with -c, or {_HOME_HINT}",
             )
 
     def remove(self) -> None:
@@ -295,15 +302,15 @@ class ClusterDirectory:
         except FileNotFoundError:
             return  # somebody else was quicker
         except OSError as error:
-            raise HomeError(f"cannot delete {self.path}: {error.strerror}.") from error
+            raise HomeError(f"cannot delete {self.path}: {error.strerror}") from error
 
 
 def cluster_directory(name: str, home: Path | None = None) -> ClusterDirectory:
     """The directory a cluster of this name has or would have. Raises `ConfigError`."""
     if not NAME_PATTERN.match(name):
         raise ConfigError(
-            f"{name!r} is not a cluster name.",
-            hint="names are a letter, then up to 31 letters, digits or dashes, lower case.",
+            f"invalid cluster name {name!r}",
+            hint="use up to 32 lowercase letters, digits or dashes, starting with a letter",
         )
     return ClusterDirectory((home or home_directory()) / "clusters" / name)
 
@@ -316,7 +323,7 @@ def cluster_directories(home: Path | None = None) -> list[ClusterDirectory]:
     except FileNotFoundError:
         return []
     except OSError as error:
-        raise HomeError(f"cannot read {clusters}: {error.strerror}.", hint=_HOME_HINT) from error
+        raise HomeError(f"cannot read {clusters}: {error.strerror}", hint=_HOME_HINT) from error
     return [ClusterDirectory(entry) for entry in entries if NAME_PATTERN.match(entry.name)]
 
 
@@ -334,8 +341,8 @@ def choose_cluster(wanted: str | None = None, home: Path | None = None) -> str:
     """
     if wanted == "":
         raise ConfigError(
-            "the name of the cluster is empty.",
-            hint="name one, or leave the option out: then KVCTL_CLUSTER counts, or the only one.",
+            "the cluster name is empty",
+            hint="specify a name, or omit -c to use KVCTL_CLUSTER or the only existing cluster",
         )
     named = wanted or os.environ.get("KVCTL_CLUSTER")
     if named:
@@ -346,8 +353,8 @@ def choose_cluster(wanted: str | None = None, home: Path | None = None) -> str:
     if not names or DEFAULT_CLUSTER in names:
         return DEFAULT_CLUSTER
     raise ClusterNotFoundError(
-        f"there are {len(names)} clusters: {', '.join(names)}.",
-        hint="say which one with -c NAME or KVCTL_CLUSTER.",
+        f"no cluster selected, and {len(names)} clusters exist: {', '.join(names)}",
+        hint="select one with `-c NAME` or KVCTL_CLUSTER",
     )
 
 
@@ -361,7 +368,7 @@ def open_cluster(
     name = choose_cluster(wanted, home)
     directory = cluster_directory(name, home)
     if not wanted and not directory.exists() and not cluster_names(home):
-        raise ClusterNotFoundError("there is no cluster yet.", hint="kvctl up starts one.")
+        raise ClusterNotFoundError("no cluster exists yet", hint="run `kvctl up` to create one")
     return directory, directory.load()
 
 
@@ -371,7 +378,7 @@ def make_private_directory(path: Path) -> None:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
         raise HomeError(
-            f"cannot make the directory {path}: {error.strerror}.", hint=_HOME_HINT
+            f"cannot create directory {path}: {error.strerror}", hint=_HOME_HINT
         ) from error
 
 
@@ -387,4 +394,4 @@ def write_private_file(path: Path, content: bytes) -> None:
         beside.replace(path)
     except OSError as error:
         beside.unlink(missing_ok=True)
-        raise HomeError(f"cannot write {path}: {error.strerror}.") from error
+        raise HomeError(f"cannot write {path}: {error.strerror}") from error

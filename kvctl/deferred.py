@@ -42,7 +42,7 @@ def main(arguments: list[str] | None = None) -> int:
     directory = ClusterDirectory(options.directory)
     if not _sleep_until(options.due_ms, directory):
         return 0
-    caller = Caller("what an earlier command deferred", _LOCK_WAIT_S)
+    caller = Caller("kvctl background task", _LOCK_WAIT_S)
     cluster = Cluster(name=directory.name, home=directory.home, caller=caller)
     try:
         if options.autoscale:

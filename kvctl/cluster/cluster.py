@@ -100,7 +100,10 @@ class Cluster:
         everything else.
         """
         if home is not None and not name:
-            raise InvalidRequestError("a cluster that lasts needs a name.", hint='name="default"')
+            raise InvalidRequestError(
+                "a persistent cluster needs a name: home was given without name",
+                hint='pass a name, such as `name="default"`',
+            )
         if not name and nodes is None and config is None and not dc:
             nodes = 3
         self._options = UpOptions(
@@ -144,7 +147,7 @@ class Cluster:
     def start_all(self) -> None:
         """Make and start the cluster, as far as need be; what `with` does first. Raises as `up`."""
         if not self._lasts:
-            assert self._temporary is None, "the cluster was started already"
+            assert self._temporary is None, "the cluster has already been started"
             self._temporary = TemporaryHome()
             self._home = self._temporary.path
         try:
@@ -219,8 +222,8 @@ class Cluster:
     def home(self) -> Path:
         """Where it is kept; `KVCTL_HOME` for commands that are to act on this cluster."""
         if self._home is None:
-            hint = "with kvctl.Cluster(nodes=3) as cluster: ..."
-            raise ClusterNotFoundError("the cluster is not started.", hint=hint)
+            hint = "start it with `with kvctl.Cluster(nodes=3) as cluster: ...`"
+            raise ClusterNotFoundError("the cluster has not been started", hint=hint)
         return self._home
 
     @property
@@ -298,7 +301,7 @@ class Cluster:
         for name in names:
             self.wait("converged", timeout_s=self.timeout_s)
             self.restart(name)
-            self._caller.notify(f"{name} is back.")
+            self._caller.notify(f"{name} is back up")
         self.wait("converged", timeout_s=self.timeout_s)
         return names
 

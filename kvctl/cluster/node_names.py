@@ -48,7 +48,7 @@ def check_names(names: Sequence[str], given: Iterable[str]) -> None:
     for name in given:
         if name not in names:
             raise InvalidRequestError(
-                f"there is no node {name!r}.", hint=f"the nodes are {', '.join(names)}."
+                f"unknown node {name!r}", hint=f"valid nodes: {', '.join(names)}"
             )
 
 

@@ -148,7 +148,8 @@ class Worker:
 
     def _tell(self, nodes: NodeCommands, decision: Decision, servers: int) -> None:
         """Have a node record a change, or a blocked one if the reasons are new."""
-        reasons = tuple(one.split(";")[0] for one in decision.blocked)
+        # Figures that change with every sample are in parentheses, and do not make a reason new.
+        reasons = tuple(one.partition(" (")[0] for one in decision.blocked)
         if decision.action == STAY and reasons == self._told:
             return
         self._told = reasons

@@ -26,6 +26,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from kvctl.output.text.counts import counted
 from kvctl_node.config import AutoscaleConfig
 
 HALF_LIFE_S: Final = 30.0
@@ -116,7 +117,9 @@ class AutoscaleLaw:
         if sample.moving:
             self._begin_anew()
             self._rests_since_s = sample.at_s
-            return Decision(STAY, load_of(self._config, sample.servers), "the members are changing")
+            return Decision(
+                STAY, load_of(self._config, sample.servers), "a membership change is in progress"
+            )
         self._smooth(sample)
         action, why = self._wish()
         if action == STAY:
@@ -168,36 +171,44 @@ class AutoscaleLaw:
         percent = f"{self._load:.0%}"
         if self._high >= WINDOWS_OUT:
             seconds = self._high * WINDOW_S
-            return OUT, f"the load is {percent}, above {self._config.high}% for {seconds:.0f} s"
+            return (
+                OUT,
+                f"load is {percent} and has been above {self._config.high}% for {seconds:.0f} s",
+            )
         if self._low >= WINDOWS_IN:
             seconds = self._low * WINDOW_S
-            return IN, f"the load is {percent}, below {self._config.low}% for {seconds:.0f} s"
-        return STAY, f"the load is {percent}"
+            return (
+                IN,
+                f"load is {percent} and has been below {self._config.low}% for {seconds:.0f} s",
+            )
+        return STAY, f"load is {percent}"
 
     def _bounds(self, action: str, sample: Sample) -> tuple[str, ...]:
         count, config = len(sample.servers), self._config
         if action == OUT:
-            return (f"there are {count} servers, the most allowed",) if count >= config.max else ()
+            why = f"the cluster is at its maximum size ({counted(count, 'node')})"
+            return (why,) if count >= config.max else ()
         if count <= config.min:
-            return (f"there are {count} servers, the fewest allowed",)
+            return (f"the cluster is at its minimum size ({counted(count, 'node')})",)
         if not sample.removable:
-            return ("autoscaling added none of the servers, and removes no other",)
+            return ("the autoscaler only removes nodes that it added, and there are none",)
         total = sum(one.capacity for one in sample.servers)
         goes = sum(one.capacity for one in sample.servers if one.name == sample.removable)
         after = self._load * total / (total - goes)
         if after >= AFTER_IN_MAX:
-            return (f"without {sample.removable} the load would be too high; {after:.0%}",)
+            return (f"removing {sample.removable} would raise the load too much (to {after:.0%})",)
         return ()
 
     def _cooldown(self, sample: Sample) -> tuple[str, ...]:
         if self._rests_since_s is None:
             return ()
         left_s = self._rests_since_s + COOLDOWN_S - sample.at_s
-        return (f"the cooldown after a change; {left_s:.0f} s are left",) if left_s > 0 else ()
+        why = "the cooldown after the last change has not ended"
+        return (f"{why} ({left_s:.0f} s left)",) if left_s > 0 else ()
 
     def _patience(self, action: str) -> tuple[str, ...]:
         if action == OUT or self._removed_s is not None:
             return ()
         left_s = (self._windows_in - self._low) * WINDOW_S
-        why = "a server was needed again soon after the last removal"
-        return (f"{why}; {left_s:.0f} s are left",) if left_s > 0 else ()
+        why = "scale-in is delayed because a node had to be added soon after the last removal"
+        return (f"{why} ({left_s:.0f} s left)",) if left_s > 0 else ()

@@ -87,14 +87,14 @@ def _obstacles(status: ClusterStatus, changes: Mapping[str, ChangesAnswer]) -> I
         if node.state != UP:
             yield f"{node.id} is {node.state}"
         elif node.snapshot is not None and node.snapshot.rebuilding:
-            yield f"{node.id} is being rebuilt"
+            yield f"{node.id} is rebuilding"
         elif node.hints:
-            yield f"{node.id} keeps hints"
+            yield f"{node.id} has pending hints"
     if 2 * len(changes) <= len(status.nodes):
-        yield "most of the nodes do not answer"
+        yield "at least half of the nodes are not responding"
     busy = _busy_percent()
     if busy >= HOST_BUSY:
-        yield f"the machine's processors are busy; {busy:.0f}%"
+        yield f"host CPU usage is too high ({busy:.0f}%)"
 
 
 def _busy_percent() -> float:

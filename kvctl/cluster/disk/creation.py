@@ -58,8 +58,9 @@ def adopt_copy(held: HeldState) -> str:
     running = [node.name for node in held.found if node.directory == directory.path]
     if running:
         raise AlreadyRunningError(
-            f"{directory.path} was copied from another place, and {', '.join(running)} of it runs.",
-            hint=f"kvctl -c {directory.name} down, then up again.",
+            f"{directory.path} is a copy of another cluster directory and has running nodes: "
+            f"{', '.join(running)}",
+            hint=f"run `kvctl -c {directory.name} down`, then `kvctl -c {directory.name} up`",
         )
     first = MadeAt.parse(config.made_at).path
     first_is_there = first != directory.path and ClusterDirectory(first).exists()
@@ -68,7 +69,7 @@ def adopt_copy(held: HeldState) -> str:
         for name in (*config.names, CLIENT_KEY_NAME):
             key_path(directory.keys, name).unlink(missing_ok=True)
     except OSError as error:
-        raise HomeError(f"cannot replace {error.filename}: {error.strerror}.") from error
+        raise HomeError(f"cannot replace {error.filename}: {error.strerror}") from error
     create_keys(directory.keys, config.names)
     own = msgspec.structs.replace(
         config,
@@ -81,10 +82,10 @@ def adopt_copy(held: HeldState) -> str:
     )
     held.save(own)
     held.remember_cluster(held.run.of_a_copy(own.cluster_id))
-    ports = "new keys and ports" if first_is_there else "new keys"
+    ports = "new encryption keys and ports" if first_is_there else "new encryption keys"
     return (
-        f"this directory was copied from {first}: it is a cluster of its own now, with {ports}; "
-        "context tokens of the other are refused."
+        f"this directory was copied from {first} and is now an independent cluster with {ports}; "
+        "it rejects causal context tokens from the original"
     )
 
 

@@ -61,8 +61,8 @@ class HeldState:
         config.validate()
         if self.directory.is_of_earlier_layout():
             self.caller.warn(
-                f"from now on, versions before {VERSION} cannot open the cluster "
-                f"{config.name} any more; kvctl help upgrade says what that means."
+                f"upgrading cluster {config.name!r}: kvctl releases before {VERSION} will no "
+                "longer be able to open it; see `kvctl help upgrade`"
             )
             replace_deferred(self.directory)
         self.config = self.directory.save(config)

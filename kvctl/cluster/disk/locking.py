@@ -100,9 +100,9 @@ def lock_file(descriptor: int, path: Path, *, waits: bool = False) -> None:
         raise
     except OSError as error:
         raise HomeError(
-            f"{path} cannot be locked: {error.strerror}.",
-            hint="some network file systems keep no locks; set KVCTL_HOME to a directory on a "
-            "local disk.",
+            f"cannot lock {path}: {error.strerror}",
+            hint="set KVCTL_HOME to a directory on a local disk; some network file systems do not "
+            "support locks",
         ) from error
 
 
@@ -125,11 +125,11 @@ def _acquire(path: Path, deadline_s: float, notify: Callable[[str], None]) -> in
             who = str(holder) if holder else "another process"
             if time.monotonic() >= deadline_s:
                 raise LockedError(
-                    f"the cluster {path.parent.name} is being changed by {who}.",
-                    hint="wait for it to finish, then try again.",
+                    f"cluster {path.parent.name!r} is locked by {who}",
+                    hint="wait for that process to finish, then try again",
                 ) from error
             if not told:
-                notify(f"waiting for {who}, which is changing the cluster {path.parent.name}.")
+                notify(f"waiting for {who} to release the lock on cluster {path.parent.name!r}")
                 told = True
         time.sleep(_POLL_S)
 
@@ -139,10 +139,10 @@ def _open(path: Path) -> int:
         return os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     except FileNotFoundError as error:
         raise ClusterNotFoundError(
-            f"there is no cluster {path.parent.name!r}.", hint="kvctl ls lists those there are."
+            f"cluster {path.parent.name!r} does not exist", hint="run `kvctl ls` to list clusters"
         ) from error
     except OSError as error:
-        raise HomeError(f"cannot open the lock {path}: {error.strerror}.") from error
+        raise HomeError(f"cannot open lock file {path}: {error.strerror}") from error
 
 
 def _is_still_at(descriptor: int, path: Path) -> bool:

@@ -61,14 +61,15 @@ def upgrade_data(held: HeldState, names: Sequence[str]) -> None:
             )
         except StorageError as error:
             raise NodeStartError(
-                f"the data of {name} cannot be brought to format {FORMAT_VERSION}: {error.message}",
+                f"cannot upgrade the data on {name} to storage format {FORMAT_VERSION}: "
+                f"{error.message}",
                 hint=error.hint
-                or f"kvctl -c {held.directory.name} wipe {name} deletes what the node holds, and "
-                "its peers rebuild it.",
+                or f"run `kvctl -c {held.directory.name} wipe {name}` to erase the node and "
+                "rebuild it from its peers",
             ) from error
     held.caller.notify(
-        f"brought the data of {', '.join(older)} from format {min(older.values())} to "
-        f"{FORMAT_VERSION}."
+        f"upgraded the data on {', '.join(older)} from storage format {min(older.values())} to "
+        f"{FORMAT_VERSION}"
     )
 
 
@@ -92,9 +93,9 @@ def check_room(directory: ClusterDirectory, names: Sequence[str]) -> None:
     free = shutil.disk_usage(directory.path).free
     if free < needed:
         raise HomeError(
-            f"the data of {directory.name} has an earlier format. To bring it to the present one "
-            f"takes {_megabytes(needed)} of disk space: {_megabytes(needed - free)} are missing.",
-            hint="free some, then try again; nothing was changed.",
+            f"not enough disk space to upgrade the storage format of cluster {directory.name!r}: "
+            f"{_megabytes(needed)} required, {_megabytes(needed - free)} short",
+            hint="free some disk space, then try again; nothing was changed",
         )
 
 
@@ -124,7 +125,7 @@ class _Progress:
         if time.monotonic() >= self._due_s:
             self._due_s = time.monotonic() + SILENT_S
             part = 100 * self._done_bytes // self._total_bytes
-            self._notify(f"bringing the data to format {FORMAT_VERSION}: {part} %.")
+            self._notify(f"upgrading data to storage format {FORMAT_VERSION}: {part}%")
 
 
 def with_place(directory: ClusterDirectory, config: ClusterConfig) -> ClusterConfig:

@@ -144,7 +144,10 @@ class Registry:
             changed = change(table.get(cluster, ClusterRun()))
             table[cluster] = changed
             if table[cluster] != changed:  # also makes the worker thread report a failed write
-                raise RegistryError(f"{self.path} does not hold what was just written to it.")
+                raise RegistryError(
+                    f"failed to write to the registry {self.path}: the data read back does not "
+                    "match"
+                )
         return changed
 
     def forget(self, cluster: str) -> None:
@@ -178,15 +181,16 @@ class Registry:
                 raise self._unusable(error) from error
 
     def _unusable(self, error: Exception) -> RegistryError:
-        rebuild = "kvctl doctor --fix rebuilds it from the clusters' directories."
+        rebuild = "run `kvctl doctor --fix` to rebuild the registry from the cluster directories"
         if isinstance(error, msgspec.ValidationError):
             return RegistryError(
-                f"{self.path} is damaged, or of another version of kvctl; this is {VERSION}.",
-                hint=f"use the latest version that was used here, or {rebuild}",
+                f"registry {self.path} is corrupt or was written by a kvctl release other than "
+                f"{VERSION}",
+                hint=f"use the newest kvctl release that has used this directory, or {rebuild}",
             )
         if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
-            rebuild = "free some disk space, then try again."
-        return RegistryError(f"{self.path} cannot be used: {error}.", hint=rebuild)
+            rebuild = "free some disk space, then try again"
+        return RegistryError(f"cannot use registry {self.path}: {error}", hint=rebuild)
 
 
 def _check_database(path: Path) -> None:
@@ -206,8 +210,8 @@ def _exclusively(path: Path) -> Iterator[None]:
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
         raise RegistryError(
-            f"cannot open the lock {path}: {error.strerror}.",
-            hint="make the directory writable, or set KVCTL_HOME to another one.",
+            f"cannot open lock file {path}: {error.strerror}",
+            hint="make the directory writable, or set KVCTL_HOME to another directory",
         ) from error
     try:
         lock_file(descriptor, path, waits=True)

@@ -55,6 +55,7 @@ from kvctl.errors import (
     NewerFormatError,
     PortTakenError,
 )
+from kvctl.output.text.counts import counted
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_directory import NODES_FOLDER, read_exit_record
@@ -88,7 +89,7 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
     registry = Registry(home)
     yield from shared_home_diagnoses(home)
     for path in sorted((home / "clusters").glob(f".*{REMOVED_MARK}*")):
-        yield _leftover(str(path), path, "down --purge")
+        yield _leftover(str(path), path, "`kvctl down --purge`")
     try:
         remembered = registry.read_all()
     except RegistryError as error:
@@ -96,7 +97,7 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
             "unreadable_registry",
             str(registry.path),
             error.message,
-            "set the file aside and rebuild it from the clusters' directories.",
+            "move the file aside and rebuild the registry from the cluster directories",
             registry.set_aside,
         )
         return
@@ -105,8 +106,8 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
             yield Diagnosis(
                 "stale_registry",
                 name,
-                f"the registry remembers a cluster {name}, which has no directory.",
-                "forget it.",
+                f"the registry lists cluster {name!r}, but its directory does not exist",
+                "remove the registry entry",
                 partial(registry.forget, name),
             )
 
@@ -121,8 +122,11 @@ def _orphan_diagnoses(home: Path, found: list[FoundNode]) -> Iterator[Diagnosis]
         yield Diagnosis(
             "orphan_process",
             str(pid),
-            f"process {pid} is {node.name} of a cluster that is gone: {node.directory}.",
-            "end it." if ours else f"it belongs to another home; kill {pid} ends it.",
+            f"process {pid} is node {node.name} of a cluster that no longer exists "
+            f"({node.directory})",
+            "stop the process"
+            if ours
+            else f"run `kill {pid}` to stop it; the process belongs to a different KVCTL_HOME",
             partial(end_processes, [node.identity]) if ours else None,
         )
 
@@ -137,7 +141,7 @@ def _examine_cluster(
         with hold_lock(directory.lock_path, wait_s=lock_wait_s):
             return settle(_cluster_diagnoses(directory, interrupted), fix)
     except LockedError as error:
-        advice = "look again when that command is done."
+        advice = "run `kvctl doctor` again when that command has finished"
         return settle([Diagnosis("busy", directory.name, error.message, advice)], fix)
 
 
@@ -153,8 +157,8 @@ def _cluster_diagnoses(
         yield Diagnosis(
             "interrupted_command",
             name,
-            f"{interrupted} died while it changed the cluster {name}.",
-            f"nothing is locked by it any more; kvctl -c {name} status shows what it left.",
+            f"{interrupted} died while modifying cluster {name!r}",
+            f"clear the stale lock record; run `kvctl -c {name} status` to check the cluster",
             lambda: None,  # holding the lock for this examination has cleared the note
         )
     if not directory.exists():
@@ -169,8 +173,8 @@ def _cluster_diagnoses(
         yield Diagnosis("damaged_format", name, error.message, error.hint, directory.mend_format)
     except ConfigError as error:
         advice = (
-            f"its data is still there: mend the file by hand. kvctl -c {name} down --purge "
-            "deletes both."
+            f"fix the file manually (the data is intact), or run `kvctl -c {name} down --purge` "
+            "to delete the cluster and its data"
         )
         yield Diagnosis("unreadable_config", name, error.message, advice)
     if config is not None:
@@ -199,8 +203,8 @@ def _leftover_diagnoses(directory: ClusterDirectory) -> Iterator[Diagnosis]:
 
 def _leftover(subject: str, path: Path, what: str) -> Diagnosis:
     delete = partial(shutil.rmtree, path) if path.is_dir() else path.unlink
-    message = f"{path} is left of an interrupted {what}."
-    return Diagnosis("leftover", subject, message, "delete it.", delete)
+    message = f"{path} is left over from an interrupted {what}"
+    return Diagnosis("leftover", subject, message, "delete it", delete)
 
 
 def _half_created(directory: ClusterDirectory) -> Diagnosis:
@@ -209,14 +213,16 @@ def _half_created(directory: ClusterDirectory) -> Diagnosis:
         return Diagnosis(
             "missing_config",
             directory.name,
-            f"{directory.path} holds data of {len(databases)} nodes and no cluster.json.",
-            "restore cluster.json, or delete the directory by hand; data is not deleted here.",
+            f"{directory.path} contains data for {counted(len(databases), 'node')}, but "
+            "cluster.json is missing",
+            "restore cluster.json or delete the directory manually; --fix never deletes data",
         )
     return Diagnosis(
         "half_created",
         directory.name,
-        f"{directory.path} was begun and never became a cluster.",
-        f"delete it; kvctl -c {directory.name} up would complete it instead.",
+        f"{directory.path} contains a partially created cluster",
+        f"delete the directory (or run `kvctl -c {directory.name} up` to finish creating the "
+        "cluster)",
         directory.remove,
     )
 
@@ -227,14 +233,14 @@ def _key_diagnoses(directory: ClusterDirectory, config: ClusterConfig) -> Iterat
         path = key_path(directory.keys, name)
         if path.exists():
             continue
-        advice = "make a new one."
+        advice = "generate a new key"
         if name != CLIENT_KEY_NAME:
             restart = f"kvctl -c {directory.name} restart --all"
-            advice = f"make a new one; {restart} then lets the nodes use it."
+            advice = f"generate a new key; then run `{restart}` to load it"
         yield Diagnosis(
             "missing_key",
             directory.name,
-            f"the key {path} is gone.",
+            f"encryption key {path} is missing",
             advice,
             partial(create_keys, directory.keys, config.names),
         )
@@ -245,8 +251,8 @@ def _registry_diagnoses(held: HeldState, remembered: ClusterRun) -> Iterator[Dia
         yield Diagnosis(
             "missing_registry",
             held.config.name,
-            f"the registry does not know the cluster {held.config.name}.",
-            "rebuild it from the nodes' directories and processes.",
+            f"cluster {held.config.name!r} is missing from the registry",
+            "rebuild the registry entry from the node directories and running processes",
             partial(_rebuild, held),
         )
 
@@ -278,20 +284,21 @@ def _process_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
             # It ended by itself: it says why, and what a person can do about it.
             yield Diagnosis("ended_by_itself", name, note.message, note.hint)
         if actual is None and known.pid:
-            verb = "should run and does not" if known.wanted == RUNNING else "is stopped"
+            verb = "should be running" if known.wanted == RUNNING else "is stopped"
             yield Diagnosis(
                 "stale_process",
                 name,
-                f"process {known.pid}, remembered for {name}, is gone; {name} {verb}.",
-                f"forget the process; kvctl -c {held.config.name} up starts the node again.",
+                f"{name} {verb}, but its registered process {known.pid} no longer exists",
+                f"remove the stale process record; run `kvctl -c {held.config.name} up` to start "
+                "the node",
                 partial(held.remember_gone, [name]),
             )
         elif actual is not None and actual != known.identity:
             yield Diagnosis(
                 "unknown_process",
                 name,
-                f"{name} runs as process {actual.pid}, which the registry does not know.",
-                "remember it.",
+                f"{name} is running as process {actual.pid}, which is not in the registry",
+                "add the process to the registry",
                 partial(held.remember_of, [name], wanted=RUNNING, **actual._asdict()),
             )
     others = other_releases(processes)
@@ -299,15 +306,15 @@ def _process_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
         yield Diagnosis(
             "other_version",
             held.config.name,
-            f"{still_run(others)}, and this is {VERSION}.",
-            f"kvctl -c {held.config.name} restart --all starts all nodes with {VERSION}.",
+            f"{still_run(others)}, but the installed version is {VERSION}",
+            f"run `kvctl -c {held.config.name} restart --all` to upgrade all nodes to {VERSION}",
         )
     for name in missing_beside(held) if processes else ():
         yield Diagnosis(
             "stale_process",
             held.config.name,
-            f"{WORDS_BESIDE[name]} should run and does not.",
-            "start it again.",
+            f"{WORDS_BESIDE[name]} is enabled but not running",
+            "restart it",
             partial(start_beside, held, name),
         )
     for node in held.found:
@@ -316,9 +323,9 @@ def _process_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
             yield Diagnosis(
                 "orphan_process",
                 str(node.identity.pid),
-                f"process {node.identity.pid} is {node.name}, which is no node of the cluster "
-                f"{held.config.name}.",
-                "end it.",
+                f"process {node.identity.pid} is running as {node.name}, which is not a node of "
+                f"cluster {held.config.name!r}",
+                "stop the process",
                 partial(end_processes, [node.identity]),
             )
 
@@ -330,22 +337,24 @@ def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
         yield Diagnosis(
             "overdue",
             held.config.name,
-            f"the cluster {held.config.name} was to stop itself and still runs.",
-            "stop it.",
+            f"cluster {held.config.name!r} is still running after its --ttl expired",
+            "stop the cluster",
             partial(_stop_all, held),
         )
     for name, known in held.run.nodes.items():
         if known.deferred is None or known.deferred.due_ms >= late_ms:
             continue
         if known.deferred.action != RESUME:
-            advice = f"kvctl -c {held.config.name} start {name}"
-            yield Diagnosis("overdue", name, f"{name} was to be started and was not.", advice)
+            advice = f"run `kvctl -c {held.config.name} start {name}`"
+            yield Diagnosis(
+                "overdue", name, f"{name} was not restarted when its --for duration ended", advice
+            )
         elif name in processes:
             yield Diagnosis(
                 "overdue",
                 name,
-                f"{name} was to be resumed and is still paused.",
-                "resume it.",
+                f"{name} was not resumed when its --for duration ended",
+                "resume the node",
                 partial(resume_nodes, held, [name]),
             )
 
@@ -370,8 +379,8 @@ def _member_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnos
         yield Diagnosis(
             "no_member",
             name,
-            f"{name} is left of a change of the members, and is no member.",
-            "end it, and take it out of the cluster.",
+            f"{name} is left over from a membership change and is not a member of the ring",
+            "stop the node and remove it from the cluster",
             partial(resume_change, held),
         )
 
@@ -380,7 +389,10 @@ def _write_diagnoses(held: HeldState) -> Iterator[Diagnosis]:
     """Nodes that are up, and refuse writes."""
     name = held.config.name
     for node, sentence in sorted(without_writes(held.ask_running()).items()):
-        advice = f"free some disk space, and writes resume; kvctl -c {name} status says more."
+        advice = (
+            f"free some disk space so that writes can resume; run `kvctl -c {name} status` for "
+            "details"
+        )
         yield Diagnosis("no_writes", node, sentence, advice)
 
 

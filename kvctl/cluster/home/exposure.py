@@ -46,7 +46,7 @@ def settle(diagnoses: Iterable[Diagnosis], fix: bool) -> list[DoctorFinding]:
                 mend()
                 finding = replace(finding, fixed=True)
             except (StoreError, OSError) as error:
-                finding = replace(finding, fix=f"{finding.fix} That failed: {error}")
+                finding = replace(finding, fix=f"{finding.fix} (failed: {error})")
         findings.append(finding)
     return findings
 
@@ -65,8 +65,8 @@ def shared_home_diagnoses(home: Path) -> Iterator[Diagnosis]:
         yield Diagnosis(
             "shared_home",
             str(home),
-            f"other users can replace what is in {home} (mode {mode:o}).",
-            f"chmod go-w {quoted(str(home))}, or set KVCTL_HOME to a directory of your own.",
+            f"other users can replace files in {home} (mode {mode:o})",
+            f"run `chmod go-w {quoted(str(home))}`, or set KVCTL_HOME to a private directory",
         )
 
 
@@ -82,8 +82,8 @@ def permission_diagnoses(subject: str, paths: list[Path]) -> Iterator[Diagnosis]
             yield Diagnosis(
                 "loose_permissions",
                 subject,
-                f"{path} can be read or changed by other users (mode {mode:o}).",
-                f"set its mode to {private:o}.",
+                f"{path} is accessible to other users (mode {mode:o})",
+                f"change its mode to {private:o}",
                 partial(path.chmod, private),
             )
 
@@ -93,7 +93,7 @@ def foreign_diagnosis(directory: ClusterDirectory) -> Diagnosis:
     return Diagnosis(
         "foreign_directory",
         directory.name,
-        f"{directory.path} is no cluster, and holds what kvctl did not make: "
-        f"{directory.foreign_entries()[0]}.",
-        "kvctl leaves it alone; set KVCTL_HOME to a directory of its own.",
+        f"{directory.path} is not a cluster directory and contains files that kvctl did not "
+        f"create, such as {directory.foreign_entries()[0]}",
+        "set KVCTL_HOME to a dedicated directory; these files will not be modified",
     )

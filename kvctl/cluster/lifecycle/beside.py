@@ -31,7 +31,7 @@ from kvctl.errors import NodeStartError, WaitTimeoutError
 from kvctl.output.documents.cluster import GatewayDocument
 from kvctl_node.config import ClusterConfig
 
-WORDS_BESIDE: Final = {"gateway": "the gateway for clients of Redis", "autoscale": "autoscaling"}
+WORDS_BESIDE: Final = {"gateway": "the Redis gateway", "autoscale": "the autoscaler"}
 _GRACE_S: Final = 2.0
 _START_S: Final = 20.0
 _LOOK_S: Final = 0.05
@@ -113,7 +113,7 @@ def set_gateway(held: HeldState, settings: GatewaySettings | None) -> None:
     if settings is not None:  # raises before anything is changed
         settings.password()
         if now is None or now.port != settings.port:
-            check_port(HOST, settings.port, "the port of the gateway")
+            check_port(HOST, settings.port, "Redis gateway")
     end_processes(running, grace_s=_GRACE_S)
     write_settings(held.directory, settings)
     if settings is not None:
@@ -129,9 +129,9 @@ def _start(held: HeldState, settings: GatewaySettings) -> None:
             return
         if not find_gateway(directory.path):
             said = (directory.path / LOG_FILE).read_text(errors="replace").splitlines()
-            reason = said[-1] if said else "it ended at once."
-            raise NodeStartError(f"the gateway did not start: {reason}")
-    raise WaitTimeoutError(f"the gateway does not answer after {_START_S:.0f} s.")
+            reason = said[-1] if said else "the process exited immediately"
+            raise NodeStartError(f"the Redis gateway failed to start: {reason}")
+    raise WaitTimeoutError(f"the Redis gateway did not accept connections within {_START_S:.0f} s")
 
 
 def _listens(port: int) -> bool:

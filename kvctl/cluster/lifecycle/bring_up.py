@@ -27,6 +27,7 @@ from kvctl.cluster.settings.up_options import UpOptions
 from kvctl.cluster_directory import ClusterDirectory, make_private_directory
 from kvctl.errors import ClusterNotFoundError, CopiedClusterError, HomeError, NewerFormatError
 from kvctl.output.documents.cluster import DownDocument
+from kvctl.output.text.counts import counted
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError, StoreError
@@ -48,20 +49,22 @@ def bring_up(
             try:
                 start_beside(held, name)
             except StoreError as error:
-                troubles.append(f"{WORDS_BESIDE[name]} does not run: {error.message}")
+                troubles.append(f"{WORDS_BESIDE[name]} is not running: {error.message}")
         if held.config.members_changed:
             resume_change(held)
         said = {name: held.snapshots[name] for name in held.config.names if name in held.snapshots}
         rebuilding = tuple(
-            f"{name} is being rebuilt from its peers: {one.rebuilding}."
+            f"{name} is rebuilding from its peers: {one.rebuilding}"
             for name, one in said.items()
             if one.rebuilding
         )
         moved: tuple[str, ...] = ()
         if lost_port and not is_new:
-            moved = (f"{lost_port.rstrip('.')}: the nodes have other ports now.",)
+            moved = (f"{lost_port}; assigned new ports to all nodes",)
         others = other_releases(held.processes())
-        outdated = f"{still_run(others)}; kvctl restart --all --rolling starts {VERSION}."
+        outdated = (
+            f"{still_run(others)}; run `kvctl restart --all --rolling` to upgrade to {VERSION}"
+        )
         return UpReport(
             cluster=directory.name,
             created=is_new,
@@ -129,9 +132,10 @@ def _refuse_orphaned_data(directory: ClusterDirectory) -> None:
     databases = directory.databases()
     if databases:
         raise HomeError(
-            f"{directory.path} holds data of {len(databases)} nodes, and its cluster.json is gone.",
-            hint="restore cluster.json, or choose another name with -c; kvctl down --purge deletes "
-            "the data.",
+            f"{directory.path} contains data for {counted(len(databases), 'node')}, but "
+            "cluster.json is missing",
+            hint="restore cluster.json, choose another cluster name with -c, or run "
+            "`kvctl down --purge` to delete the data",
         )
 
 

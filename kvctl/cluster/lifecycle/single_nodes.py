@@ -123,8 +123,8 @@ def _refuse_paused(names: Sequence[str], processes: dict[str, ProcessIdentity]) 
     paused = [name for name in names if state_of(processes.get(name)) is ProcessState.PAUSED]
     if paused:
         raise ContradictionError(
-            f"{', '.join(paused)} cannot be started: paused, not stopped.",
-            hint=f"kvctl resume {' '.join(paused)}",
+            f"cannot start {', '.join(paused)}: paused, not stopped",
+            hint=f"run `kvctl resume {' '.join(paused)}` instead",
         )
 
 
@@ -189,8 +189,8 @@ def _stop_or_continue(
     missing = [name for name in names if wanted and name not in processes]
     if missing:
         raise ContradictionError(
-            f"cannot {verb} {', '.join(missing)}: not running.",
-            hint=f"kvctl start {' '.join(missing)}",
+            f"cannot {verb} {', '.join(missing)}: not running",
+            hint=f"run `kvctl start {' '.join(missing)}`",
         )
     changed = {name: one for name, one in processes.items() if state_of(one) is not state}
     held.remember_wanted(processes, RUNNING)
@@ -199,7 +199,7 @@ def _stop_or_continue(
     late = wait_state(changed.values(), state, timeout_s=_SIGNAL_S)
     for name, identity in changed.items():
         if identity in late:
-            raise KvctlError(f"{name} (process {identity.pid}) did not {verb}.")
+            raise KvctlError(f"{name} (process {identity.pid}) did not {verb}")
     return tuple(changed)
 
 
@@ -253,4 +253,4 @@ def _delete_data(held: HeldState, name: str) -> None:
                 entry.rename(path / entry.name)
         shutil.rmtree(discarded)
     except OSError as error:
-        raise HomeError(f"cannot wipe {path}: {error.strerror}.") from error
+        raise HomeError(f"cannot wipe {path}: {error.strerror}") from error

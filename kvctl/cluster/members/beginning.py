@@ -82,16 +82,16 @@ def _ask_in_turn(nodes: NodeCommands, names: Sequence[str], request: ChangeReque
     """What the first node says that answers."""
     if not names:
         raise InvalidRequestError(
-            "every member would leave, and nobody would be left to take over.",
-            hint="add a node first; kvctl down --purge removes the whole cluster.",
+            "cannot remove every node: no node would remain to take over the data",
+            hint="add a node first, or run `kvctl down --purge` to delete the cluster",
         )
     for name in names:
         answers = nodes.ask({name: request}, CHANGE)
         if name in answers:
             return answers[name]
     raise ClusterUnreachableError(
-        "none of the nodes that stay answers.",
-        hint="kvctl status shows which run; kvctl up starts them.",
+        "none of the nodes that would remain in the cluster are responding",
+        hint="run `kvctl status` to check the nodes, or `kvctl up` to start them",
     )
 
 
@@ -113,9 +113,13 @@ def begin_change(
         plan = plan_change(nodes, wanted.request())  # before anything is given up, or made
         if version is not None and version != wanted.plan_version(plan.version):
             is_of_map = version.startswith(f"{plan.version}-")
-            what = "is for another change" if is_of_map else "was made before the members changed"
+            what = (
+                "is for a different change"
+                if is_of_map
+                else "is out of date: the topology has changed since it was created"
+            )
             raise ContradictionError(
-                f"the plan {version} {what}.", hint="--plan shows the present one, and its version."
+                f"plan {version} {what}", hint="rerun with --plan to get a new plan and its version"
             )
         if wanted.lost:
             if wanted.by_force:
@@ -190,9 +194,10 @@ def declare_lost(
                     asked = newest
                     break
     raise WaitTimeoutError(
-        f"the nodes did not agree within {timeout_s:g} s that {', '.join(names)} is lost.",
-        hint="they go on trying, and agree as soon as most of the members answer; kvctl status "
-        "shows which do. With --force, those that are left give up the others without a vote.",
+        f"the nodes did not reach consensus on marking {', '.join(names)} as lost within "
+        f"{timeout_s:g} s",
+        hint="run `kvctl status` to check the nodes, which keep retrying until a majority "
+        "responds, or add --force to skip the vote",
     )
 
 
@@ -206,9 +211,14 @@ def force_lost(held: HeldState, nodes: NodeCommands, names: Sequence[str]) -> No
     answers = nodes.told(CHANGES, staying)
     silent = [name for name in staying if name not in answers]
     if silent or not staying:
+        problem = (
+            f"no response from {', '.join(silent)}, which would remain in the cluster"
+            if silent
+            else "no nodes would remain in the cluster"
+        )
         raise ContradictionError(
-            f"{', '.join(silent) or 'no node'} would be left, and does not answer.",
-            hint="start what is to stay, and name all others.",
+            f"cannot force-remove {', '.join(names)}: {problem}",
+            hint="start the nodes that should remain, and list every other node for removal",
         )
     newest = max(answers.values(), key=lambda answer: answer.epoch)
     disks = new_disks(answers, newest)
@@ -230,11 +240,12 @@ def _wait_for_decision(
             if has_joiners and (newest.pending or newest.epoch > after + 1):
                 return
             raise ContradictionError(
-                "another change came first.", hint="kvctl node changes shows it; then try again."
+                "another membership change started first",
+                hint="run `kvctl node changes` to follow it, then try again",
             )
     raise WaitTimeoutError(
-        f"the nodes did not agree within {timeout_s:g} s to begin.",
-        hint="they go on trying; kvctl node changes shows what holds them up.",
+        f"the nodes did not reach consensus on the membership change within {timeout_s:g} s",
+        hint="run `kvctl node changes` to see what is blocking it; the nodes keep retrying",
     )
 
 
@@ -265,6 +276,6 @@ def _wait_for_disks(held: HeldState, names: Sequence[str], *, timeout_s: float) 
                     raise start_failure(held.directory, name, held.run.node(name).nonce)
     late = ", ".join(name for name in names if name not in answers)
     raise NodeStartError(
-        f"{late} did not answer within {timeout_s:g} s.",
-        hint="a busy machine may need longer: --timeout 60s.",
+        f"{late} did not respond within {timeout_s:g} s of starting",
+        hint="on a busy machine, allow more time with `--timeout 60s`",
     )

@@ -39,12 +39,16 @@ class Cost(NamedTuple):
     def warnings(self) -> Iterator[str]:
         """What a person should know before."""
         if self.partitions:
-            keys = "" if self.keys is None else f", with about {counted(self.keys, 'key')}"
-            yield f"no copy is left of {self.partitions} of {self.of} partitions{keys}."
+            keys = "" if self.keys is None else f" (about {counted(self.keys, 'key')})"
+            yield (
+                f"{self.partitions} of {self.of} token ranges{keys} would lose all of their "
+                "replicas"
+            )
         if self.enough_for_writes:
             yield (
-                f"a write waited for only {self.enough_for_writes} of the nodes: acknowledged "
-                "writes are lost if they reached none that stays."
+                "acknowledged writes may be lost: a write needed only "
+                f"{counted(self.enough_for_writes, 'replica')}, so it may not have reached any of "
+                "the remaining nodes"
             )
 
     def needless(self, option: str) -> str:
@@ -53,7 +57,8 @@ class Cost(NamedTuple):
             return ""
         verb, whose = ("is", "its") if len(self.running) == 1 else ("are", "their")
         return (
-            f"{', '.join(self.running)} {verb} running; without {option} {whose} data moves first."
+            f"{', '.join(self.running)} {verb} still running; without {option}, {whose} data "
+            "would be streamed to other nodes before removal"
         )
 
 
@@ -72,7 +77,8 @@ def cost_of(nodes: NodeCommands, names: Collection[str], config: ClusterConfig) 
     reply = nodes.connections.ask(asked, timeout_s=ANSWER_TIMEOUT_S)[newest]
     if not isinstance(reply, Description):
         raise ClusterUnreachableError(
-            f"{newest} does not say who owns what.", hint="kvctl status shows why."
+            f"{newest} did not respond to a request for the ring topology",
+            hint="run `kvctl status` to check the node",
         )
     ring = PartitionMap.from_document(reply.ring)
     lost = {*names, *staying[newest].lost}

@@ -100,12 +100,13 @@ class Members:
                 if self.changes().phase == "stable":
                     return self._begin_now(held, wanted, version, timeout_s)
             if not is_told:
-                self._caller.notify("another change of the members is under way; this one waits.")
+                self._caller.notify("waiting for another membership change to finish")
                 is_told = True
         raise WaitTimeoutError(
-            f"another change of the members has not ended within {timeout_s:g} s; this one did not "
-            "begin.",
-            hint="kvctl node changes shows what holds it up; kvctl node cancel takes it back.",
+            f"another membership change is still in progress after {timeout_s:g} s; the requested "
+            "change was not started",
+            hint="run `kvctl node changes` to see what is blocking it, or `kvctl node cancel` to "
+            "roll it back",
         )
 
     def _begin_now(
@@ -114,7 +115,7 @@ class Members:
         settle(held)
         names = {one.name for one in wanted.joining}
         if taken := sorted(names.intersection(held.config.names)):
-            raise NameTakenError(f"there is a node {', '.join(taken)} already.")
+            raise NameTakenError(f"node name already in use: {', '.join(taken)}")
         still_there = tuple(name for name in wanted.leaving if name in held.config.names)
         if wanted.leaving and not names and not still_there:
             return NOTHING_LEFT
@@ -203,8 +204,8 @@ class Members:
         self.see_through(timeout_s=timeout_s)
         if wanted.was_taken_back(self.config, before):
             raise TakenBackError(
-                "the change was taken back, and the members are as before.",
-                hint="kvctl events --kind change_taken_back shows why.",
+                "the membership change was rolled back",
+                hint="run `kvctl events --kind change_taken_back` to see why",
             )
 
     def cancel(self, *, timeout_s: float = 30.0) -> None:
@@ -240,7 +241,8 @@ class Members:
             else:
                 declare_lost(held, nodes, names, timeout_s=timeout_s)
         self._caller.notify(
-            f"given up for good: {', '.join(names)}. If this command fails now, repeat it."
+            f"marked {', '.join(names)} as permanently lost; if this command fails, run it again "
+            "to finish the removal"
         )
 
 
@@ -253,13 +255,14 @@ def _heard(nodes: NodeCommands) -> dict[str, ChangesAnswer]:
         if answers := nodes.told(CHANGES):
             return answers
     raise ClusterUnreachableError(
-        f"no node has answered for {SILENCE_S:g} s.",
-        hint="the change goes on when they run: kvctl status shows which do, kvctl up starts them.",
+        f"no node has responded for {SILENCE_S:g} s",
+        hint="run `kvctl status` to check the nodes and `kvctl up` to start them; the membership "
+        "change resumes once they are running",
     )
 
 
 def _still_moving(timeout_s: float) -> WaitTimeoutError:
     return WaitTimeoutError(
-        f"partitions still move after {timeout_s:g} s.",
-        hint="they go on moving; kvctl node changes --watch follows them.",
+        f"the rebalance is still in progress after {timeout_s:g} s",
+        hint="run `kvctl node changes --watch` to follow it; it continues in the background",
     )

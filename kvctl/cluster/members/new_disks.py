@@ -41,9 +41,10 @@ def await_new_disks(nodes: NodeCommands) -> None:
     """The same for a plan, which changes nothing. Raises `UnavailableError` if no vote can."""
     if not _wait_for_vote(nodes):
         raise UnavailableError(
-            "too many disks are new for a vote, and there is no plan before they are admitted.",
-            hint="any change admits them; kvctl node set NODE --capacity C moves nothing if the "
-            "node has that capacity.",
+            "cannot plan the change: too many nodes have replaced disks and cannot vote until "
+            "they are readmitted",
+            hint="make any membership change to readmit them; `kvctl node set NODE --capacity C` "
+            "with the current capacity moves no data",
         )
 
 
@@ -66,7 +67,10 @@ def _force(nodes: NodeCommands, caller: Caller) -> None:
     if forced := forced_admission(nodes):
         name, request = forced
         if nodes.ask_one(name, LOST, request).epoch != request.force_from:  # not in kvctl 0.2.0
-            caller.notify("too many disks were new for a vote, so kvctl has admitted them.")
+            caller.notify(
+                "readmitted the nodes with replaced disks without a vote, because too few voting "
+                "nodes remained"
+            )
 
 
 def forced_admission(nodes: NodeCommands) -> tuple[str, LostRequest] | None:

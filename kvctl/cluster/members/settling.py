@@ -108,7 +108,7 @@ def discard_node(held: HeldState, name: str, *, is_empty: bool) -> None:
             if is_empty:
                 shutil.rmtree(aside)
     except OSError as error:
-        raise HomeError(f"cannot move {path} away: {error.strerror}.") from error
+        raise HomeError(f"cannot remove node directory {path}: {error.strerror}") from error
     held.remember_of((name,), given_up=False)
     forget_added(held.directory, name)
 

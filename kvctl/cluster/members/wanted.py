@@ -97,7 +97,8 @@ def joining(
     """
     if config.replicas and not dc:
         raise InvalidRequestError(
-            "it is not said in which data center.", hint=f"--dc {next(iter(config.replicas))}"
+            "no data center specified for the new node",
+            hint=f"choose one with --dc, such as `--dc {next(iter(config.replicas))}`",
         )
     if dc and dc not in config.replicas:
         raise no_such_center(dc, config.replicas)
@@ -105,7 +106,8 @@ def joining(
     for name in names:
         if name in taken:
             raise ContradictionError(
-                f"there is a node {name} already.", hint="leave the name out, and one is found."
+                f"node {name!r} already exists",
+                hint="choose another name, or omit the name to use the next unused one",
             )
     chosen = list(names)
     number = 1
@@ -128,7 +130,7 @@ def leaving(
         config.node(name)
     if by_force and not gives_up:
         raise InvalidRequestError(
-            "--force is for nodes whose disks never return.", hint="say --lost as well."
+            "--force requires --lost", hint="add --lost if the node's disk is permanently lost"
         )
     return WantedChange(leaving=tuple(names), gives_up=gives_up, by_force=by_force)
 

@@ -161,7 +161,7 @@ def send_signal(identity: ProcessIdentity, number: signal.Signals) -> bool:
         return False
     except PermissionError as error:
         raise KvctlError(
-            f"process {identity.pid} belongs to another user.", hint="run kvctl as that user."
+            f"process {identity.pid} belongs to another user", hint="rerun the command as that user"
         ) from error
     return True
 
@@ -201,7 +201,8 @@ def kill_processes(identities: Sequence[ProcessIdentity]) -> None:
     immortal = wait_state(identities, ProcessState.GONE, timeout_s=10.0)
     if immortal:
         pids = ", ".join(str(identity.pid) for identity in immortal)
-        raise KvctlError(f"process {pids} did not end even after SIGKILL.")
+        noun = "process" if len(immortal) == 1 else "processes"
+        raise KvctlError(f"{noun} {pids} did not exit after SIGKILL")
 
 
 def find_nodes() -> list[FoundNode]:
@@ -234,7 +235,7 @@ def words_for(process: psutil.Process) -> str:
     """Which process it is, for a sentence: a node by its name and directory, else the program."""
     options = module_options(arguments_of(process), NODE_MODULE)
     if {"--directory", "--name"} <= options.keys():
-        return f"{options['--name']} of {options['--directory']} (process {process.pid})"
+        return f"node {options['--name']} of {options['--directory']} (process {process.pid})"
     return f"{process.name()} (process {process.pid})"
 
 

@@ -66,10 +66,10 @@ def refuse_strangers(processes: Mapping[str, ProcessIdentity]) -> None:
     strangers = [name for name, one in others.items() if one.protocol != THIS.protocol]
     if strangers:
         raise ClusterUnreachableError(
-            f"{still_run({name: others[name] for name in strangers})}, and {VERSION} cannot talk "
-            "to them.",
-            hint=f"kvctl restart --all starts all nodes at once with {VERSION}; nothing stored is "
-            "lost.",
+            f"{still_run({name: others[name] for name in strangers})}, whose protocol is "
+            f"incompatible with {VERSION}",
+            hint=f"run `kvctl restart --all` to upgrade all nodes to {VERSION} at the same time; "
+            "no data is lost",
         )
 
 

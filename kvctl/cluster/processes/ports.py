@@ -60,8 +60,8 @@ def choose_ports(
             numbered = {spec.name: spec for spec in number_ports(missing, base)}
             return tuple(_filled(spec, numbered.get(spec.name, spec)) for spec in nodes)
     raise PortTakenError(
-        f"found no {width} free ports in a row between {_FIRST_PORT} and {_LAST_PORT}.",
-        hint="say where they are with --base-port.",
+        f"cannot find {width} consecutive free ports between {_FIRST_PORT} and {_LAST_PORT}",
+        hint="choose a free port range with --base-port",
     )
 
 
@@ -79,15 +79,15 @@ def check_ports(nodes: Iterable[NodeSpec]) -> None:
     """Raises `PortTakenError`, naming the port and its holder, if a node could not bind."""
     for spec in nodes:
         for role, port in zip(("client", "peer", "event"), spec.ports, strict=True):
-            check_port(spec.host, port, f"the {role} port of {spec.name}")
+            check_port(spec.host, port, f"{role} port of {spec.name}")
 
 
 def check_port(host: str, port: int, what: str) -> None:
     """Raises `PortTakenError`, naming the holder, if nobody could bind to `what` now."""
     if not is_free(host, port):
         raise PortTakenError(
-            f"port {port}, {what}, is taken{_holder_words(port)}.",
-            hint="stop what uses it, then try again.",
+            f"port {port} ({what}) is already in use{_holder_words(port)}",
+            hint="stop the process that is using the port, then try again",
         )
 
 

@@ -55,8 +55,9 @@ def wait_until_ready(
             if not missing:
                 return snapshots
     raise WaitTimeoutError(
-        f"the cluster {config.name} was not ready within {timeout_s:g} s: {missing}.",
-        hint="kvctl status and kvctl logs say more; a fault may still be active: kvctl faults.",
+        f"cluster {config.name!r} was not ready within {timeout_s:g} s: {missing}",
+        hint="run `kvctl status` and `kvctl logs` for details, or `kvctl faults` to check for "
+        "injected faults",
     )
 
 
@@ -74,11 +75,11 @@ def _running(
 def start_failure(directory: ClusterDirectory, name: str, nonce: str = "") -> NodeStartError:
     """The error for a node that ended although it should run, in the node's own words."""
     last = last_words(directory, name, nonce)
-    reason = last.message.rstrip(".") or "it left no message"
+    reason = last.message.rstrip(".") or "no error was logged"
     kind = PortTakenError if last.code == EXIT_PORT_TAKEN else NodeStartError
     return kind(
-        f"{name} ended while starting: {reason}.",
-        hint=last.hint or f"its log is in {directory.node(name)}.",
+        f"{name} exited during startup: {reason}",
+        hint=last.hint or f"see the log in {directory.node(name)}",
     )
 
 
@@ -93,16 +94,16 @@ def missing_for_readiness(
     for name in wanted:
         snapshot = snapshots.get(name)
         if snapshot is None:
-            return f"{name} does not answer"
+            return f"{name} is not responding"
         if snapshot.nonce != processes[name].nonce:
-            return f"another process than the one started answers for {name}"
+            return f"an unexpected process is responding as {name}"
     members = _members(snapshots)
     for one in members:
         for other in members:
             if one == other or (one not in wanted and other not in wanted):
                 continue
             if not sees(snapshots[one], other) and not _is_cut(snapshots, one, other):
-                return f"{one} does not see {other}"
+                return f"{one} cannot reach {other}"
     return ""
 
 
@@ -118,7 +119,7 @@ def missing_for_reads(config: ClusterConfig, snapshots: Snapshots) -> str:
     rebuilding = sorted(name for name in _members(snapshots) if snapshots[name].rebuilding)
     if len(rebuilding) <= config.quorum.n - config.quorum.r:
         return ""
-    return f"{', '.join(rebuilding)} are being rebuilt, and reads wait for them"
+    return f"reads cannot reach a quorum until the rebuild of {', '.join(rebuilding)} finishes"
 
 
 def _members(snapshots: Snapshots) -> list[str]:

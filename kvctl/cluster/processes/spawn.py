@@ -70,8 +70,8 @@ def _put_note_aside(directory: ClusterDirectory, name: str) -> None:
         return
     except OSError as error:
         raise NodeStartError(
-            f"{name} cannot write into its directory {note.parent}: {error.strerror}.",
-            hint="make it writable, then start the node again; its data is untouched.",
+            f"{name} cannot write to its data directory {note.parent}: {error.strerror}",
+            hint="make the directory writable, then start the node again; its data is intact",
         ) from error
 
 
@@ -92,7 +92,7 @@ def _start_deferred(directory: ClusterDirectory, what: str, arguments: list[str]
         arguments,
         working_directory=Path("/"),  # it must not keep a removed directory busy
         stderr_path=directory.path / f"deferred-{what}.log",
-        what="the process that acts later",
+        what="a background process",
     )
 
 
@@ -133,7 +133,7 @@ def spawn_detached(
                 start_new_session=True,
             )
     except OSError as error:
-        raise NodeStartError(f"cannot start {what}: {error.strerror}.") from error
+        raise NodeStartError(f"cannot start {what}: {error.strerror}") from error
     adopt(child)
     child.returncode = 0  # `adopt` waits for it; a `Popen` warns when its process outlives it
     return child.pid

@@ -88,16 +88,16 @@ def clear_place(directory: ClusterDirectory) -> str:
     for node, home in moved:
         if node.identity in left:
             raise AlreadyRunningError(
-                f"process {node.identity.pid} is {node.name} of the cluster that was moved from "
-                f"{directory.path} to {home.path}, and could still write here.",
-                hint=f"KVCTL_HOME={quoted(str(home.path.parent.parent))} "
-                + command("kvctl", "-c", home.name, "down"),
+                f"{node.name} (process {node.identity.pid}) could still write to "
+                f"{directory.path}, although its cluster was moved to {home.path}",
+                hint=f"run `KVCTL_HOME={quoted(str(home.path.parent.parent))} "
+                f"{command('kvctl', '-c', home.name, 'down')}` to stop it",
             )
     end_processes([node.identity for node in strays])
     if not strays:
         return ""
     named = ", ".join(f"{node.name} (process {node.identity.pid})" for node in strays)
-    return f"ended {named}: left of a cluster that was removed from this directory."
+    return f"stopped {named}, left over from a deleted cluster in this directory"
 
 
 def end_unclaimed(directory: ClusterDirectory, *, grace_s: float) -> tuple[list[str], list[str]]:

@@ -62,14 +62,17 @@ EXPLAINED = {"n": "quorum.n", **_LIVE, "durability": "storage.durability"}
 """What `kvctl config explain` can suppose."""
 _GIVEN_BY_KVCTL = frozenset({"cluster_id", "former_clusters", "made_at", "ports_chosen"})
 
-SET_LIVE = "kvctl config set NAME=VALUE changes it, live."
-SET_AT_START = "kvctl config set NAME=VALUE changes it, from each node's next start on."
-FIXED_FOR_LIFE = "it is fixed when a cluster is made; kvctl down --purge, then up, makes a new one."
-MEMBERS = "kvctl node add and kvctl node rm NODE change it, while clients go on."
-CAPACITY = "kvctl node set NODE --capacity C changes it, while clients go on."
-_IDENTITY = "kvctl gives it to a cluster itself; leave it out of the file."
-_DOWN_FIRST = "kvctl down, then up with this file: nodes read it when they start."
-_NAME = "leave it out of the file, or say which cluster is meant with -c."
+SET_LIVE = "run `kvctl config set NAME=VALUE` to change it without a restart"
+SET_AT_START = "run `kvctl config set NAME=VALUE` and restart the nodes to change it"
+FIXED_FOR_LIFE = (
+    "recreate the cluster with `kvctl down --purge` (deletes all data) and `kvctl up`; this "
+    "setting is fixed at creation"
+)
+MEMBERS = "run `kvctl node add` or `kvctl node rm NODE` to resize the cluster"
+CAPACITY = "run `kvctl node set NODE --capacity C` to change it without downtime"
+_IDENTITY = "remove the setting from the file; it is assigned automatically"
+_DOWN_FIRST = "run `kvctl down`, then repeat this command; nodes read this setting only at startup"
+_NAME = "remove the name from the file, or select that cluster with -c"
 _WAYS_OUT = {
     "name": _NAME,
     "capacity": CAPACITY,
@@ -92,10 +95,14 @@ class Change(NamedTuple):
     def refusal(self, cluster: str, *, why: str = "") -> ContradictionError:
         """The error that names the field, both values and the way out."""
         return ContradictionError(
-            f"the configuration file's {self.field} {self.wanted} contradicts the cluster "
-            f"{cluster}, which has {'none' if self.actual is None else self.actual}{why}.",
+            f"the configuration file sets {self.field} to {_shown(self.wanted)}, but cluster "
+            f"{cluster!r} has {_shown(self.actual)}{why}",
             hint=self.way_out,
         )
+
+
+def _shown(value: object) -> str:
+    return "none" if value in (None, "") else str(value)
 
 
 def refuse_identity(name: str, file: ClusterConfig) -> None:
@@ -103,12 +110,12 @@ def refuse_identity(name: str, file: ClusterConfig) -> None:
     name of another one."""
     if file.name not in ("", name):
         raise ContradictionError(
-            f"the configuration file's name {file.name} is not that of the cluster {name}.",
+            f"the configuration file is for cluster {file.name!r}, not {name!r}",
             hint=_NAME,
         )
     for field in _GIVEN_BY_KVCTL:
         if getattr(file, field):
-            raise ContradictionError(f"the configuration file has a {field}.", hint=_IDENTITY)
+            raise ContradictionError(f"the configuration file must not set {field}", hint=_IDENTITY)
 
 
 def fixed_changes(config: ClusterConfig, wanted: ClusterConfig) -> list[Change]:
@@ -125,17 +132,16 @@ def apply_at_start(
     """
     changes = [one for one in _changes(config, wanted) if one.field in APPLIED_AT_START]
     if changes and running:
-        raise changes[0]._replace(way_out=_DOWN_FIRST).refusal(config.name, why=" and runs")
+        raise changes[0]._replace(way_out=_DOWN_FIRST).refusal(config.name, why=" and is running")
     for change in changes:
         config = with_setting(config, change.field, change.wanted)
     config.validate()
     return config, tuple(
-        f"{change.field} is {change.wanted} from now on; it was {change.actual}."
-        for change in changes
+        f"{change.field} changed from {change.actual} to {change.wanted}" for change in changes
     )
 
 
-_IN_WORDS = {int: "a whole number", float: "a number", bool: "true or false"}
+_IN_WORDS = {int: "an integer", float: "a number", bool: "true or false"}
 
 
 def with_setting(config: ClusterConfig, field: str, value: object) -> ClusterConfig:
@@ -150,9 +156,9 @@ def with_setting(config: ClusterConfig, field: str, value: object) -> ClusterCon
         value = msgspec.convert(value, kind, strict=False)
     except (msgspec.ValidationError, UnicodeEncodeError) as error:  # bytes that are no text
         shown = field.removeprefix("quorum.")
-        wanted_kind = _IN_WORDS.get(kind, f"of the kind {kind}")
-        unit = " of milliseconds" if name.endswith("_ms") else ""
-        raise InvalidRequestError(f"{shown} must be {wanted_kind}{unit}, not {value!r}.") from error
+        wanted_kind = _IN_WORDS.get(kind, f"of type {kind}")
+        unit = " (milliseconds)" if name.endswith("_ms") else ""
+        raise InvalidRequestError(f"{shown} must be {wanted_kind}{unit}, not {value!r}") from error
     section = msgspec.structs.replace(section, **{name: value})
     return msgspec.structs.replace(config, **{section_name: section}) if section_name else section
 

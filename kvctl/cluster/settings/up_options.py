@@ -76,15 +76,15 @@ def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str,
     announcements: tuple[str, ...] = ()
     if options.dc_replicas and not options.dc:
         raise ContradictionError(
-            "--replicas names data centers, and none were asked for.",
-            hint="--dc a=3,b=3 makes them.",
+            "--replicas with per-data-center values requires --dc",
+            hint="define the data centers, such as `--dc a=3,b=3`",
         )
     if base is None and options.dc:
         base = _with_centers(options)
     elif base is None:
         count = DEFAULT_NODES if options.nodes is None else options.nodes
         if count < 1:
-            raise ConfigError(f"a cluster needs at least one node, not {count}.")
+            raise ConfigError(f"a cluster needs at least one node, not {count}")
         n = min(DEFAULT_REPLICAS, count) if options.replicas is None else options.replicas
         base = _usual_config([""] * count, n)
         if count < DEFAULT_REPLICAS:
@@ -93,14 +93,15 @@ def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str,
         refuse_identity(name, base)
         if options.nodes is not None and options.nodes != len(base.nodes):
             raise ContradictionError(
-                f"-n {options.nodes} contradicts the configuration file, which names "
-                f"{', '.join(base.names)}.",
-                hint="leave -n out, or change the file.",
+                f"-n {options.nodes} does not match the nodes in the configuration file: "
+                f"{', '.join(base.names)}",
+                hint="omit -n, or edit the file",
             )
         if options.dc:
             raise ContradictionError(
-                "--dc contradicts the configuration file, which names the nodes itself.",
-                hint='leave --dc out, and give each node of the file its dc = "a".',
+                "--dc cannot be used with a configuration file",
+                hint="omit --dc and set the data center of each node in the file, such as "
+                '`dc = "a"`',
             )
     config = msgspec.structs.replace(overlay(base, options), name=name)
     config.validate()
@@ -112,8 +113,9 @@ def _with_centers(options: UpOptions) -> ClusterConfig:
     wanted = options.dc
     if options.nodes not in (None, sum(wanted.values())):
         raise ContradictionError(
-            f"-n {options.nodes} contradicts --dc, which makes {sum(wanted.values())} nodes.",
-            hint="leave -n out.",
+            f"-n {options.nodes} does not match the total number of nodes in --dc "
+            f"({sum(wanted.values())})",
+            hint="omit -n",
         )
     centers = [center for center, count in wanted.items() for _ in range(count)]
     replicas = dict(options.dc_replicas) or usual_replicas(centers)
@@ -131,10 +133,9 @@ def _usual_config(centers: Sequence[str], n: int) -> ClusterConfig:
 
 
 def _small_cluster_sentence(count: int, quorum: QuorumConfig) -> str:
-    nodes = "one node" if count == 1 else f"{count} nodes"
     return (
-        f"{nodes}: N={quorum.n}, R={quorum.r}, W={quorum.w}; "
-        "a cluster survives the loss of a node from three nodes on."
+        f"using N={quorum.n} R={quorum.r} W={quorum.w} for a {count}-node cluster; "
+        "tolerating a node failure requires at least 3 nodes"
     )
 
 
@@ -181,8 +182,8 @@ def number_ports(nodes: tuple[NodeSpec, ...], base_port: int) -> tuple[NodeSpec,
     last = base_port + PORTS_PER_NODE * len(nodes) - 1
     if base_port < 1 or last > 65535:
         raise ConfigError(
-            f"{len(nodes)} nodes need the ports {base_port} to {last}, which are not all ports.",
-            hint="choose a lower --base-port.",
+            f"the cluster would need ports {base_port} to {last}, but valid ports are 1 to 65535",
+            hint="choose a lower --base-port",
         )
     return tuple(
         msgspec.structs.replace(
@@ -200,13 +201,23 @@ def check_contradictions(config: ClusterConfig, options: UpOptions, *, ephemeral
     for option, actual, wanted, way_out in _claims(config, options, ephemeral):
         if wanted is not None and wanted != actual:
             raise ContradictionError(
-                f"{option} {wanted} contradicts the cluster {config.name}, which has "
-                f"{actual or 'none'}.",
-                hint=f"leave the option out to keep that; {way_out}",
+                f"cluster {config.name!r} {_conflict(option, actual, wanted)}",
+                hint=f"omit {option.split()[0]} to keep the current value, or {way_out}",
             )
     if options.config is not None:
         for change in fixed_changes(config, overlay(options.config, options)):
             raise change.refusal(config.name)
+
+
+def _conflict(option: str, actual: object, wanted: object) -> str:
+    """Describe how an existing cluster differs from an option, as a clause without its subject."""
+    if option == "-n":
+        return f"already has {actual} {'node' if actual == 1 else 'nodes'}, not {wanted}"
+    if option == "--ephemeral":
+        return "already exists and is not ephemeral" if wanted else "is already ephemeral"
+    separator = "=" if " " in option else " "
+    current = f"uses {option}{separator}{actual}" if actual else "already exists"
+    return f"{current} and cannot be started with {option}{separator}{wanted}"
 
 
 def _claims(config: ClusterConfig, options: UpOptions, ephemeral: bool) -> Iterator[Change]:

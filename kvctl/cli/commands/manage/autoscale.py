@@ -18,19 +18,24 @@ from kvctl.output.text.durations import format_duration
 def on(
     run: Invocation,
     *,
-    min: Annotated[int | None, "Never fewer servers than this.", Between(1)] = None,
-    max: Annotated[int | None, "Never more servers than this.", Between(1)] = None,
-    high: Annotated[int | None, "PERCENT", "Above this load for a minute, one is added."] = None,
-    low: Annotated[int | None, "PERCENT", "Below it for five minutes, an added one goes."] = None,
-    dry_run: Annotated[bool, "Decide and tell, but change nothing."] = False,
+    min: Annotated[int | None, "Minimum number of nodes.", Between(1)] = None,
+    max: Annotated[int | None, "Maximum number of nodes.", Between(1)] = None,
+    high: Annotated[
+        int | None, "PERCENT", "Load threshold for adding a node, when exceeded for one minute."
+    ] = None,
+    low: Annotated[
+        int | None, "PERCENT", "Load threshold for removing a node, after five minutes below it."
+    ] = None,
+    dry_run: Annotated[bool, "Report scaling decisions without adding or removing nodes."] = False,
 ) -> None:
-    """Watch the load, and add or remove one server at a time.
+    """Enable autoscaling, which adds or removes one node at a time based on load.
 
-    What is left out stays as it was. It only removes servers that it added.
+    Options that you omit keep their current values. The autoscaler only removes nodes that it
+    added.
 
     Examples:
-      kvctl autoscale on --min 3 --max 8    between three servers and eight
-      kvctl autoscale on --dry-run          only tell what it would do
+      kvctl autoscale on --min 3 --max 8    keep between three and eight nodes
+      kvctl autoscale on --dry-run          report decisions without acting on them
     """
     given = {"min": min, "max": max, "high": high, "low": low}
     wanted = {name: value for name, value in given.items() if value is not None}
@@ -41,18 +46,18 @@ def on(
 
 @command("off")
 def off(run: Invocation) -> None:
-    """Leave the servers as they are from now on.
+    """Disable autoscaling and keep the current nodes.
 
     Examples:
       kvctl autoscale off
     """
     run.cluster().set_autoscale(enabled=False)
-    run.out.told("the servers stay as they are.")
+    run.out.told("autoscaling is off; the current nodes stay in the cluster")
 
 
 @command("status")
 def status(run: Invocation) -> None:
-    """Show the load, and what speaks against a change.
+    """Show the current load and anything that blocks scaling.
 
     Examples:
       kvctl autoscale status
@@ -70,24 +75,24 @@ def status(run: Invocation) -> None:
 def _sentences(state: AutoscaleDocument) -> Iterator[str]:
     """What a person wants to know: whether it is on, what it does, and why it does not."""
     if not state.enabled:
-        yield "autoscaling is off; kvctl autoscale on switches it on."
+        yield "autoscaling is off; run `kvctl autoscale on` to enable it"
         return
     yield (
-        f"autoscaling is on: it keeps {state.min} to {state.max} servers, adds one above "
-        f"{state.high}% load, and below {state.low}% removes one that it added."
+        f"autoscaling is on: {state.min} to {state.max} nodes, scale out above {state.high}% "
+        f"load, scale in below {state.low}%"
     )
     if state.dry_run:
-        yield "it only tells what it would do (--dry-run)."
+        yield "dry run: scaling decisions are reported but not applied"
     if not state.running:
-        yield "its process is dead, so it does nothing; kvctl up starts it again."
+        yield "the autoscaler process is not running; run `kvctl up` to restart it"
     if state.added:
-        yield f"it has added {', '.join(state.added)}."
+        yield f"nodes added by the autoscaler: {', '.join(state.added)}"
     if state.age_ms is None:
-        yield "it has not looked at the load yet."
+        yield "the autoscaler has not sampled the load yet"
         return
-    yield f"{format_duration(round(state.age_ms / 1000))} ago: {state.why}."
+    yield f"last sample ({format_duration(round(state.age_ms / 1000))} ago): {state.why}"
     if state.blocked:
-        yield f"nothing is changed, because of this: {'; '.join(state.blocked)}."
+        yield f"scaling is blocked: {'; '.join(state.blocked)}"
 
 
 def _text(value: object) -> str:

@@ -19,7 +19,7 @@ from kvctl.errors import ExitCode
 from kvctl_node.errors import InvalidRequestError
 
 Shell = Literal["bash", "zsh", "fish"]
-WhichShell = Annotated[Shell | None, "SHELL", "bash, zsh or fish (default: $SHELL)."]
+WhichShell = Annotated[Shell | None, "SHELL", "Shell name: bash, zsh or fish (default: $SHELL)."]
 
 _BASH = r"""_kvctl_completion() {
     # What was typed, cut at blanks only: bash cuts --cluster=shop and timing.x= at the equals sign.
@@ -58,7 +58,7 @@ _SCRIPTS = {
 
 @command("show")
 def show(run: Invocation, shell: WhichShell = None) -> None:
-    """Print the completion script of a shell.
+    """Print the completion script for a shell.
 
     Examples:
       eval "$(kvctl completion show bash)"
@@ -69,9 +69,10 @@ def show(run: Invocation, shell: WhichShell = None) -> None:
 
 @command("install")
 def install(run: Invocation, shell: WhichShell = None) -> None:
-    """Install completion for a shell, for this user.
+    """Install shell completion for the current user.
 
-    Adds a line to the shell's start-up file, once; open a new shell to have it.
+    Writes the completion script and, for bash and zsh, adds a line that loads it to the shell's
+    startup file. Open a new shell to activate it.
 
     Examples:
       kvctl completion install
@@ -83,8 +84,8 @@ def install(run: Invocation, shell: WhichShell = None) -> None:
         home = Path.home()
     except RuntimeError as error:
         raise InvalidRequestError(
-            "this user has no home directory, where the shell's start-up file would be.",
-            hint=f"kvctl completion show {chosen} prints the script.",
+            "cannot install shell completion: the current user has no home directory",
+            hint=f"run `kvctl completion show {chosen}` to print the script instead",
         ) from error
     path = home / place
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -94,14 +95,15 @@ def install(run: Invocation, shell: WhichShell = None) -> None:
             file.seek(0)
             if line not in file.read():
                 file.write(f"\n{line}\n")
-    run.out.note(f"{chosen} completion is installed in {path}; open a new shell to have it.")
+    run.out.note(f"installed {chosen} completion in {path}; open a new shell to activate it")
 
 
 def _chosen(shell: str | None) -> str:
     name = shell or Path(os.environ.get("SHELL", "")).name
     if name not in _SCRIPTS:
         raise InvalidRequestError(
-            "which shell is meant is not clear from $SHELL.", hint="name it: bash, zsh or fish."
+            "cannot detect a supported shell from $SHELL",
+            hint="specify the shell: bash, zsh or fish",
         )
     return name
 

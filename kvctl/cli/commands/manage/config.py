@@ -34,6 +34,7 @@ from kvctl.cluster_directory import open_cluster
 from kvctl.errors import ClusterNotFoundError, ExitCode, KvctlError
 from kvctl.output.documents.settings import ConfigCheckDocument, SettingDocument
 from kvctl.output.terminal.output import OutputFormat, Table
+from kvctl.output.text.counts import counted
 from kvctl.output.text.escaping import printable
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.config_file import load_config
@@ -45,8 +46,8 @@ from kvctl_node.errors import ConfigError, InvalidRequestError, StoreError
 _FEW = 8
 """As many settings are named in a hint."""
 _HEAD = """\
-# Settings of the cluster. Lines that are left as they are, or removed, change nothing.
-# quorum.* is changed at once; the others from each node's next start on.
+# Cluster settings. Unchanged and deleted lines keep their current values.
+# quorum.* and autoscale.* take effect immediately; other settings when each node restarts.
 """
 
 
@@ -61,16 +62,18 @@ class CheckFailedError(KvctlError):
 
 
 @command("check")
-def check(run: Invocation, file: Annotated[Path, "FILE", "A TOML or JSON file."]) -> None:
-    """Check a configuration file without starting anything.
+def check(
+    run: Invocation, file: Annotated[Path, "FILE", "Configuration file in TOML or JSON format."]
+) -> None:
+    """Validate a configuration file without starting a cluster.
 
-    Exits with 1 and says what is wrong if kvctl up --config would refuse it.
+    Prints the problem and exits with code 1 if `kvctl up --config` would reject the file.
 
     Examples:
       kvctl config check sample_configs/three.toml
     """
     if not file.is_file():
-        raise InvalidRequestError(f"there is no file {file}.")
+        raise InvalidRequestError(f"file not found: {file}")
     try:
         config = load_config(file)
     except ConfigError as error:
@@ -85,7 +88,7 @@ def check(run: Invocation, file: Annotated[Path, "FILE", "A TOML or JSON file."]
 
 @command("show")
 def show(run: Invocation) -> None:
-    """Show the configuration the cluster uses, ports included.
+    """Show the cluster's configuration, including ports.
 
     Examples:
       kvctl config show
@@ -103,9 +106,14 @@ def _known_settings(cluster: str | None) -> Sequence[str]:
 @command("get")
 def get(
     run: Invocation,
-    names: Annotated[Names, "NAME", "As config show lists them, or r, w.", _known_settings],
+    names: Annotated[
+        Names,
+        "NAME",
+        "Setting names as listed by `kvctl config show`, or short names such as r and w.",
+        _known_settings,
+    ],
 ) -> None:
-    """Print single settings, one value a line.
+    """Print the values of individual settings, one per line.
 
     Examples:
       kvctl config get r w
@@ -126,21 +134,27 @@ def _full_name(name: str, values: dict[str, Any]) -> str:
 
 def _no_setting(wrong: str, known: Sequence[str]) -> InvalidRequestError:
     """What to write, or to do, in place of a setting that there is not."""
-    few = f"the settings are {', '.join(known)}."
-    others = few if len(known) <= _FEW else "kvctl config show lists them."
+    few = f"valid settings: {', '.join(known)}"
+    others = few if len(known) <= _FEW else "run `kvctl config show` to list the settings"
     hint = habit(f"{wrong}=") or did_you_mean(wrong, known) or others
-    return InvalidRequestError(f"there is no setting {wrong!r}.", hint=hint)
+    return InvalidRequestError(f"unknown setting {wrong!r}", hint=hint)
 
 
 @command("set", goes_on=True)
 def set_(
     run: Invocation,
-    settings: Annotated[Names, "NAME=VALUE", "r, w, mode, and others.", known_settings(CHANGEABLE)],
+    settings: Annotated[
+        Names,
+        "NAME=VALUE",
+        "Settings to change, such as r=1, w=3 or mode=strict.",
+        known_settings(CHANGEABLE),
+    ],
 ) -> ExitCode:
-    """Change R, W and mode of a running cluster, without a restart; other settings from the next.
+    """Change cluster settings.
 
-    Timings, rates and the like are written down at once, and each node uses them from its next
-    start on. N, and what data on disk depends on, is fixed when a cluster is made.
+    R, W, the quorum mode and autoscaling settings take effect immediately. Other settings, such as
+    timeouts and rate limits, are saved and take effect when each node restarts. The replication
+    factor (N) and settings that stored data depends on are fixed when the cluster is created.
 
     Examples:
       kvctl config set r=1 w=3
@@ -152,10 +166,11 @@ def set_(
 
 @command("edit", goes_on=True)
 def edit(run: Invocation) -> ExitCode:
-    """Open what can be changed in $EDITOR, and apply what was changed there.
+    """Edit cluster settings in $EDITOR and apply the changes.
 
-    Live, or from the next start on, as with set. Nothing changes if the editor fails or the file
-    stays as it was. What is refused stays in a file, which the error names.
+    Changes take effect immediately or on restart, as with `kvctl config set`. Nothing is applied
+    if the editor fails or you leave the file unchanged. If a setting is rejected, your edits are
+    kept in a file and the error shows its path.
 
     Examples:
       EDITOR=nano kvctl config edit
@@ -170,11 +185,12 @@ def edit(run: Invocation) -> ExitCode:
         changed = {name: value for name, value in wanted.items() if str(values[name]) != value}
         code = _apply(run, changed) if changed else ExitCode.DONE
     except StoreError as error:
-        error.hint = f"{error.hint} What was written is kept in {path}.".strip()
+        saved = f"your edits are saved in {path}"
+        error.hint = f"{error.hint} ({saved})" if error.hint else saved
         raise
     shutil.rmtree(folder)
     if not changed:
-        run.out.note("nothing was changed.")
+        run.out.note("no settings were changed")
     return code
 
 
@@ -188,15 +204,18 @@ def _edited(path: Path) -> list[str]:
         code = subprocess.run([*shlex.split(editor), str(path)], check=False).returncode
     except OSError as error:
         raise EditorError(
-            f"{editor} cannot be run: {error.strerror}.", hint="set EDITOR to another one."
+            f"cannot run editor {editor!r}: {error.strerror}",
+            hint="set VISUAL or EDITOR to an installed editor",
         ) from error
     if code:
-        raise EditorError(f"{editor} ended with {code}; nothing was changed.")
+        raise EditorError(f"editor {editor!r} exited with code {code}; no settings were changed")
     data = path.read_bytes()
     try:
         text = plain_text(data).decode()
     except UNREADABLE as error:
-        raise EditorError(f"the settings are no text: {why_unreadable(error, data)}.") from error
+        raise EditorError(
+            f"cannot read the edited settings: {why_unreadable(error, data)}"
+        ) from error
     settings = (line.partition("#")[0].strip() for line in text.splitlines())
     return [setting for setting in settings if setting]
 
@@ -208,22 +227,22 @@ def _apply(run: Invocation, wanted: Mapping[str, str]) -> ExitCode:
     quorum, later = change.quorum, change.at_start or {}
     needs_start = {name for name in later if not name.startswith("autoscale.")}  # no node reads it
     for name, value in later.items():
-        since = "from each node's next start on" if name in needs_start else "now"
-        run.out.note(f"{name} is {value} {since}, not {setting_values(before)[name]}.")
+        when = " (takes effect when each node restarts)" if name in needs_start else ""
+        run.out.note(f"{name} changed from {setting_values(before)[name]} to {value}{when}")
     if needs_start:
-        run.out.note("hint: kvctl restart --all --rolling does it now.")
+        run.out.note("hint: run `kvctl restart --all --rolling` to apply the change now")
     if change.unconfirmed:
         run.out.warn(
-            f"{', '.join(change.unconfirmed)} did not confirm the change.",
-            hint="they use it when they next start; "
-            f"kvctl restart {' '.join(change.unconfirmed)} does that now.",
+            f"{', '.join(change.unconfirmed)} did not confirm the new settings",
+            hint=f"run `kvctl restart {' '.join(change.unconfirmed)}` to apply them; nodes load "
+            "the saved settings at startup",
         )
     if leaves_out_earlier_writes(before.quorum, quorum):
         run.out.note(
-            f"R+W = {quorum.r + quorum.w} > N = {quorum.n} holds for writes from now on; "
-            "earlier ones are covered once the copies agree: kvctl wait converged waits for "
-            "that."
+            f"R+W = {quorum.r + quorum.w} > N = {quorum.n} applies only to new writes; reads can "
+            "miss earlier writes until the replicas converge"
         )
+        run.out.note("hint: run `kvctl wait converged` to wait until the replicas have converged")
     confirmed_by = ",".join(change.confirmed) or "-"
     row = (str(quorum.n), str(quorum.r), str(quorum.w), quorum.mode, confirmed_by)
     run.out.done(change, Table((">N", ">R", ">W", "MODE", "CONFIRMED BY"), [row]))
@@ -233,11 +252,17 @@ def _apply(run: Invocation, wanted: Mapping[str, str]) -> ExitCode:
 @command("explain")
 def explain(
     run: Invocation,
-    settings: Annotated[Names, "NAME=VALUE", "Such as n=5 r=3.", known_settings(EXPLAINED)] = (),
+    settings: Annotated[
+        Names,
+        "NAME=VALUE",
+        "Settings to explain: n, r, w, mode or durability, such as n=5 r=3.",
+        known_settings(EXPLAINED),
+    ] = (),
 ) -> None:
-    """Say what a setting guarantees and what it does not.
+    """Explain what a combination of settings does and does not guarantee.
 
-    Changes nothing, and needs no cluster. What is left out is as there, or the default.
+    This command changes nothing and works without a cluster. Settings that you omit come from the
+    current cluster, or from the defaults if you set n or no cluster exists.
 
     Examples:
       kvctl config explain r=1 w=1
@@ -258,9 +283,12 @@ def explain(
     is_plain = run.out.format is OutputFormat.PLAIN
     if not is_plain:
         run.out.sentence(
-            f"Each key has N={quorum.n} owners. A write waits for W={quorum.w} of them, a read for "
-            f"R={quorum.r}. {overlap(quorum.n, quorum.r, quorum.w, quorum.mode)}"
+            f"Each key has {counted(quorum.n, 'replica')} (N). A write waits for "
+            f"{counted(quorum.w, 'acknowledgment')} (W), and a read waits for "
+            f"{counted(quorum.r, 'response')} (R)."
         )
+        run.out.sentence(overlap(quorum.n, quorum.r, quorum.w, quorum.mode))
+        run.out.line("Guarantees (+ provided, - not provided):")
     for one in explanation.guarantees:
         if is_plain:
             run.out.line(f"{one.name}\t{'yes' if one.holds else 'no'}\t{one.text}")
@@ -301,7 +329,9 @@ def parse_settings(settings: Sequence[str], known: Mapping[str, str]) -> dict[st
         if full not in known.values():
             raise _no_setting(name, list(known))
         if not value:
-            raise InvalidRequestError(f"{name} has no value.", hint=f"write {name}=VALUE.")
+            raise InvalidRequestError(
+                f"missing value for setting {name!r}", hint=f"use the form {name}=VALUE"
+            )
         if wanted.setdefault(full, value) != value:
-            raise InvalidRequestError(f"{name} is given two values.")
+            raise InvalidRequestError(f"conflicting values for setting {name!r}")
     return wanted

@@ -17,13 +17,13 @@ from kvctl_node.errors import InvalidRequestError
 @command("exec")
 def execute(
     run: Invocation,
-    words: Annotated[list[str], "CMD...", "The command and its arguments, after --."],
+    words: Annotated[list[str], "CMD...", "Command to run and its arguments, given after --."],
 ) -> None:
     """Run a command with the cluster's environment variables set.
 
-    KVCTL_CLUSTER and KVCTL_HOME name it for other commands and for programs in Python. If it has a
-    gateway, REDIS_URL names that for clients of Redis. The command takes the place of this one: it
-    gets the signals, and the exit code is its own.
+    Sets KVCTL_CLUSTER and KVCTL_HOME so that kvctl commands and Python programs find the cluster.
+    If the Redis gateway is enabled, also sets REDIS_URL. The command replaces the kvctl process,
+    so it receives signals directly and determines the exit code.
 
     Examples:
       kvctl exec -- python app.py          kvctl.connect() finds the cluster
@@ -38,9 +38,11 @@ def execute(
         os.execvpe(words[0], words, {**os.environ, **environment_of(directory)})
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else str(error)
-        hint = "it is a node, and runs no commands; kvctl exec -- CMD runs one on this machine."
+        hint = (
+            "omit the node name: `kvctl exec -- CMD` runs a command on this machine, not on a node"
+        )
         raise InvalidRequestError(
-            f"cannot run {words[0]!r}: {reason}.", hint=hint if words[0] in config.names else ""
+            f"cannot run {words[0]!r}: {reason}", hint=hint if words[0] in config.names else ""
         ) from error
 
 

@@ -19,17 +19,21 @@ from kvctl.output.terminal.output import Document, Table
 def redis(
     run: Invocation,
     *,
-    port: Annotated[int | None, "P", "The port (default: 6379).", Between(1, 65535)] = None,
-    password_file: Annotated[Path | None, "Ask for the password in its first line."] = None,
+    port: Annotated[
+        int | None, "P", "Port to listen on (default: 6379).", Between(1, 65535)
+    ] = None,
+    password_file: Annotated[
+        Path | None, "File whose first line is the password that clients must send."
+    ] = None,
 ) -> ExitCode:
-    """Serve redis-cli, redis-py and others, until the cluster is stopped.
+    """Start a gateway for Redis clients such as redis-cli and redis-py.
 
-    It starts again with the cluster. If it is killed it stays dead until kvctl up, as a node does.
-    What is left out stays as it was. It listens on the loopback interface; without a password,
-    every user of this machine can connect.
+    The gateway stops and starts with the cluster. If its process is killed, run `kvctl up` to
+    restart it. Options that you omit keep their current values. The gateway listens on the
+    loopback interface; without a password, any user on this machine can connect.
 
     Examples:
-      kvctl gateway redis                       redis-cli reaches the cluster
+      kvctl gateway redis                       connect to the cluster with redis-cli
       kvctl gateway redis --port 6380 --password-file ~/.kvctl-password
     """
     settings = read_settings(run.open_cluster()[0]) or GatewaySettings()
@@ -43,18 +47,20 @@ def redis(
 
 @command("off")
 def off(run: Invocation) -> None:
-    """End the gateway; the cluster runs on.
+    """Stop the gateway and leave the cluster running.
 
     Examples:
       kvctl gateway off
     """
     run.cluster().set_gateway(None)
-    run.out.told("clients of Redis cannot connect any more.")
+    run.out.told("the Redis gateway is off")
 
 
 @command("status")
 def status(run: Invocation) -> ExitCode:
-    """Show where the gateway is. Exits with 1 while none runs.
+    """Show the gateway's state and port.
+
+    Exits with code 1 if the gateway is not running.
 
     Examples:
       kvctl gateway status
@@ -67,5 +73,5 @@ def _show(run: Invocation, show: Callable[[Document, Table], None]) -> ExitCode:
     state = "serving" if document.running else "not running"
     asks = "a password" if document.password else "nothing" if document.port else "-"
     row = ("redis", state, str(document.port or "-"), asks)
-    show(document, Table(("GATEWAY", "STATE", ">PORT", "ASKS FOR"), [row]))
+    show(document, Table(("GATEWAY", "STATE", ">PORT", "LOGIN REQUIRES"), [row]))
     return ExitCode.DONE if document.running else ExitCode.NO

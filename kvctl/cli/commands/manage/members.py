@@ -25,18 +25,29 @@ from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import PlanAnswer
 
-Capacity = Annotated[float, "C", "Relative: 2 owns twice as much as 1."]
-Force = Annotated[bool, "With --lost: though they run, or last copies go, or few are left."]
-Lost = Annotated[bool, "Its disk never returns: nobody waits for what is on it."]
-Node = Annotated[str, "NODE", "A member.", known_nodes]
+Capacity = Annotated[
+    float,
+    "C",
+    "Relative capacity: a node with capacity 2 owns twice as much data as a node with capacity 1.",
+]
+Force = Annotated[
+    bool,
+    "With --lost: remove the node even if it is still running, data would be lost, or too few "
+    "nodes remain to reach consensus.",
+]
+Lost = Annotated[
+    bool, "Force-remove a node whose disk is permanently lost, without streaming its data."
+]
+Node = Annotated[str, "NODE", "Node name.", known_nodes]
 WATCH_INTERVAL_S = 1.0
 _PHASES = {
-    "pending": "the new owners are being filled; reads go to the old ones.",
-    "switched": "reads go to the new owners.",
+    "pending": "streaming data to the new replicas; reads still go to the old replicas",
+    "switched": "reads switched to the new replicas",
 }
 _GOES_ON = (
-    "interrupted; the change goes on. kvctl node changes --watch follows it, kvctl node cancel "
-    "takes it back while reads still go to the old owners."
+    "interrupted; the membership change continues in the background",
+    "hint: run `kvctl node changes --watch` to follow it, or `kvctl node cancel` to roll it back "
+    "before reads switch to the new replicas",
 )
 Wish = Callable[[ClusterConfig], WantedChange]
 """What is to change, for the members there are: another change may come first."""
@@ -45,25 +56,29 @@ Wish = Callable[[ClusterConfig], WantedChange]
 class Steps(Struct, frozen=True):
     """How far a change goes."""
 
-    plan: Annotated[bool, "Only show what would change, and its version."] = False
-    commit: Annotated[str | None, "VERSION", "Carry out a plan that was shown."] = None
-    no_wait: Annotated[bool, "Return at once; partitions move on."] = False
+    plan: Annotated[bool, "Show the plan and its version without applying it."] = False
+    commit: Annotated[
+        str | None, "VERSION", "Version of a plan to apply, as printed by --plan."
+    ] = None
+    no_wait: Annotated[
+        bool, "Return once the change has started, and rebalance in the background."
+    ] = False
 
 
 @command("changes")
 def changes(
     run: Invocation,
     *,
-    watch: Annotated[bool, "Show it again every second, until all is done."] = False,
+    watch: Annotated[bool, "Refresh every second until the change completes."] = False,
 ) -> ExitCode:
-    """Show what changes among the members, and who holds it up.
+    """Show the membership change in progress and which nodes it is waiting for.
 
-    Exits with 1 while something is pending: a disk that was replaced has no vote on who belongs to
-    the cluster before most of the members have admitted it.
+    Exits with code 1 while a change is pending. A replaced disk also counts as pending: its node
+    cannot vote on membership changes until a majority of the nodes has admitted the new disk.
 
     Examples:
-      kvctl node changes            what is under way, and who holds it up
-      kvctl node changes --watch    until nothing is
+      kvctl node changes            show progress and what is blocking it
+      kvctl node changes --watch    follow the change until it completes
     """
     members = run.cluster().members
     run.out.goes_on = not watch  # the exit code is what was asked for
@@ -71,7 +86,7 @@ def changes(
         document = members.changes()
         run.out.result(document, _changes_table(document), document.blocked_by)
         if document.is_at_rest:
-            run.out.told("nothing is pending.")
+            run.out.told("no membership change is in progress")
             return ExitCode.DONE
         if not watch:
             return ExitCode.NO
@@ -89,38 +104,45 @@ def _changes_table(document: ChangesDocument) -> Table:
         (name, "-" if left.get(name) is None else str(left[name]), "; ".join(why))
         for name, why in whys.items()
     ]
-    title = f"epoch {document.epoch}, {document.phase}"
+    title = f"topology epoch {document.epoch} ({document.phase})"
     if document.eta_ms:
         title += f", about {format_duration(document.eta_ms / 1000)} left"
-    return Table(("NODE", ">KEYS LEFT", "WAITS BECAUSE"), rows, title)
+    return Table(("NODE", ">KEYS LEFT", "WAITING BECAUSE"), rows, title)
 
 
 @command("add", goes_on=True)
 def add(
     run: Invocation,
-    names: Annotated[Names, "NAME", "Its name (default: the next free)."] = (),
+    names: Annotated[
+        Names, "NAME", "Names for the new nodes (default: the next unused names)."
+    ] = (),
     *,
-    count: Annotated[int, "K", "How many.", NODE_COUNT] = 1,
+    count: Annotated[int, "K", "Number of nodes to add.", NODE_COUNT] = 1,
     capacity: Capacity = 1.0,
-    zone: Annotated[str, "Z", "The failure domain of all of them."] = "",
-    dc: Annotated[str, "DC", "Their data center, where there are several.", known_centers] = "",
+    zone: Annotated[str, "Z", "Zone (failure domain) of the new nodes."] = "",
+    dc: Annotated[
+        str,
+        "DC",
+        "Data center of the new nodes; required if the cluster has data centers.",
+        known_centers,
+    ] = "",
     steps: Steps,
 ) -> ExitCode:
-    """Add servers to the cluster, and move their share of the partitions to them.
+    """Add nodes to the cluster and stream their share of the data to them.
 
-    Clients go on meanwhile: a key is read from its old owners until the new ones hold all of it.
-    Ctrl-C leaves the change going.
+    The cluster keeps serving requests: reads go to the old replicas until the new ones have
+    finished bootstrapping. If you press Ctrl-C, the change continues in the background.
 
     Examples:
-      kvctl node add                         one more, and wait until it owns its share
-      kvctl node add --count 3 --zone b      three more, in a zone of their own
-      kvctl node add --dc b                  one more in the data center b
-      kvctl node add --plan                  who would own how much, and what has to move
+      kvctl node add                         add one node and wait for it to bootstrap
+      kvctl node add --count 3 --zone b      add three nodes in zone b
+      kvctl node add --dc b                  add one node in data center b
+      kvctl node add --plan                  preview ownership and data movement
     """
     if len(names) == 1 and names[0].isdecimal():
         raise InvalidRequestError(
-            f"{names[0]!r} is not a node name.",
-            hint=f"kvctl node add --count {names[0]} adds as many.",
+            f"invalid node name {names[0]!r}",
+            hint=f"run `kvctl node add --count {names[0]}` to add that many nodes",
         )
     members = run.cluster().members
     if not steps.plan and set(names) & set(members.config.names):
@@ -135,22 +157,23 @@ def add(
 @command("rm", goes_on=True)
 def rm(
     run: Invocation,
-    nodes: Annotated[Names, "NODE", "Members.", known_nodes],
+    nodes: Annotated[Names, "NODE", "Nodes to remove.", known_nodes],
     *,
     lost: Lost = False,
     force: Force = False,
     steps: Steps,
 ) -> ExitCode:
-    """Remove nodes from the cluster, after they have handed over what they own.
+    """Decommission nodes: stream their data to the remaining nodes, then remove them.
 
-    Clients go on meanwhile. Ctrl-C leaves the change going. If --lost gives up the last copies of
-    something, a person at a terminal is asked first, unless --commit names a plan that was shown.
-    Warnings go by the cluster's W: a write with a smaller -w can be lost without one.
+    The cluster keeps serving requests. If you press Ctrl-C, the change continues in the
+    background. If --lost would discard the last replica of any data, kvctl asks for confirmation
+    on a terminal, unless you pass --commit. Data loss warnings assume the cluster's write quorum,
+    so a write made with a smaller -w can be lost without a warning.
 
     Examples:
-      kvctl node rm n4              hand over what it has, then end it
-      kvctl node rm n4 n5 --plan    who would own how much, and what has to move
-      kvctl node rm n4 --lost       its disk never returns: the others rebuild what it had
+      kvctl node rm n4              stream its data to other nodes, then remove it
+      kvctl node rm n4 n5 --plan    preview ownership and data movement
+      kvctl node rm n4 --lost       force-remove it and rebuild from other replicas
     """
     return _carry_out(run, lambda now: leaving(now, nodes, gives_up=lost, by_force=force), steps)
 
@@ -159,42 +182,44 @@ def rm(
 def replace(
     run: Invocation, node: Node, *, lost: Lost = False, force: Force = False, steps: Steps
 ) -> ExitCode:
-    """Put a new server in the place of another, with its capacity and zone.
+    """Replace a node with a new one that has the same capacity and zone.
 
-    Clients go on meanwhile. Ctrl-C leaves the change going.
+    The cluster keeps serving requests. If you press Ctrl-C, the change continues in the
+    background.
 
     Examples:
-      kvctl node replace n2           a new server takes over all that n2 has
-      kvctl node replace n2 --lost    n2 never returns: the others tell the new one
+      kvctl node replace n2           move the data on n2 to a new node
+      kvctl node replace n2 --lost    n2 is gone: bootstrap from the other replicas
     """
     return _carry_out(run, lambda now: replacing(now, node, gives_up=lost, by_force=force), steps)
 
 
 @command("set", goes_on=True)
 def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: Steps) -> ExitCode:
-    """Give a node another capacity, and move partitions accordingly.
+    """Change a node's capacity and rebalance the ring.
 
-    Clients go on meanwhile: a key is read from its old owners until the new ones hold all of it.
-    Ctrl-C leaves the change going.
+    The cluster keeps serving requests: reads go to the old replicas until the new ones have
+    finished bootstrapping. If you press Ctrl-C, the change continues in the background.
 
     Examples:
-      kvctl node set n1 --capacity 2 --plan    who would own how much, and what has to move
-      kvctl node set n1 --capacity 2           begin, and wait until it is done
+      kvctl node set n1 --capacity 2 --plan    preview ownership and data movement
+      kvctl node set n1 --capacity 2           rebalance and wait for completion
     """
     return _carry_out(run, lambda now: reweighing(now, {node: capacity}), steps)
 
 
 @command("cancel", goes_on=True)
 def cancel(run: Invocation) -> None:
-    """Take back the change that is under way, as long as reads have not gone over.
+    """Roll back the membership change in progress.
 
-    New servers that were joining are ended.
+    A change can be rolled back only until reads switch to the new replicas. Nodes that were joining
+    are stopped and removed.
 
     Examples:
       kvctl node cancel
     """
     run.cluster().members.cancel(timeout_s=run.wait_timeout_s)
-    run.out.note("the members are as before.")
+    run.out.note("rolled back the membership change")
 
 
 def _carry_out(run: Invocation, wish: Wish, steps: Steps) -> ExitCode:
@@ -205,7 +230,8 @@ def _carry_out(run: Invocation, wish: Wish, steps: Steps) -> ExitCode:
     if cost is not None:
         if cost.running and not wanted.by_force:
             raise AlreadyRunningError(
-                cost.needless("--lost"), hint="--lost --force gives it up all the same."
+                cost.needless("--lost"),
+                hint="omit --lost to decommission normally, or add --force to force-remove anyway",
             )
         for sentence in cost.warnings():
             run.out.warn(sentence)
@@ -213,14 +239,14 @@ def _carry_out(run: Invocation, wish: Wish, steps: Steps) -> ExitCode:
         planned = members.plan(wanted)
         _show_plan(run, planned, members.config.quorum, cost, run.out.result)
         if not run.out.is_json:
-            run.out.note(f"the version of this plan is {planned.version}.")
+            run.out.note(f"plan version: {planned.version}")
             run.out.note(
-                f"hint: --commit {planned.version} in place of --plan carries it out, unless the "
-                "members have changed by then."
+                f"hint: to apply this plan, replace --plan with `--commit {planned.version}`; the "
+                "plan expires if the topology changes"
             )
         return ExitCode.DONE
     if cost is not None and cost.partitions and not _is_sure(run, wanted, steps):
-        run.out.note("nothing was changed.")
+        run.out.note("canceled; no changes were made")
         return ExitCode.NO
     with ended_like_interrupts():
         _begin(run, members, wish, steps, cost)
@@ -233,12 +259,15 @@ def _is_sure(run: Invocation, wanted: WantedChange, steps: Steps) -> bool:
     Raises `ContradictionError` if it does not.
     """
     if steps.commit is None and run.out.is_terminal and sys.stdin.isatty():
-        run.out.warn("the cluster will not have these keys any more. Type yes to go on:")
+        run.out.warn(
+            "the keys in these token ranges will be lost permanently; type yes to continue:"
+        )
         return sys.stdin.readline().strip().lower() == "yes"
     if not wanted.by_force and not wanted.joining:
         raise ContradictionError(
-            "the last copies of some keys would be given up.",
-            hint="start one of these nodes, if its disk is there; --force gives them up.",
+            "this change would discard the last replica of some keys",
+            hint="if any of these nodes still has its disk, start it; otherwise add --force to "
+            "accept the data loss",
         )
     return True
 
@@ -251,19 +280,21 @@ def _begin(run: Invocation, members: Members, wish: Wish, steps: Steps, cost: Co
         try:
             begun = members.begin(wanted, version=steps.commit, timeout_s=run.wait_timeout_s)
         except KeyboardInterrupt:
-            run.out.note("interrupted; kvctl node changes shows whether it has begun.")
+            run.out.note(
+                "interrupted; run `kvctl node changes` to see whether the change has started"
+            )
             raise
         except NameTakenError:
             continue
     _show_plan(run, begun, before, cost, run.out.done)
     if not begun.alters:
-        run.out.note("the cluster is like that already.")
+        run.out.note("nothing to do: the cluster already has the requested topology")
         return
     new, old = ", ".join(one.name for one in wanted.joining), ", ".join(wanted.leaving)
     if new and old:
-        run.out.note(f"{new} takes the place of {old}.")
+        run.out.note(f"replacing {old} with {new}")
     elif new or old:
-        run.out.note(f"joining: {new}." if new else f"leaving: {old}.")
+        run.out.note(f"adding {new}" if new else f"removing {old}")
     if steps.no_wait:
         members.leave_going(wanted)
         return
@@ -275,9 +306,10 @@ def _begin(run: Invocation, members: Members, wish: Wish, steps: Steps, cost: Co
                 told.add(document.phase)
                 run.out.note(_PHASES[document.phase])
     except KeyboardInterrupt:
-        run.out.note(_GOES_ON)
+        for line in _GOES_ON:
+            run.out.note(line)
         raise
-    run.out.note("all is moved.")
+    run.out.note("rebalance complete")
 
 
 def _show_plan(
@@ -288,12 +320,12 @@ def _show_plan(
     show: Callable[[Document, Table], None],
 ) -> None:
     rows = [(name, f"{one.before:.1%}", f"{one.after:.1%}") for name, one in plan.shares.items()]
-    title = f"{plan.moves} replicas move, about {counted(plan.keys, 'key')}"
+    title = f"{counted(plan.moves, 'virtual node')} to move (about {counted(plan.keys, 'key')})"
     if run.out.format is OutputFormat.PLAIN:
-        run.out.note(f"{title}.")
+        run.out.note(title)
     partitions, keys = (cost.partitions, cost.keys) if cost else (0, 0)
     document = PlanDocument.of(plan, before, partitions, keys)
-    show(document, Table(("NODE", ">SHARE BEFORE", ">AFTER"), rows, title))
+    show(document, Table(("NODE", ">SHARE BEFORE", ">SHARE AFTER"), rows, title))
     quorum = document.quorum
     if quorum.n != before.n and not run.out.is_json:
-        run.out.note(f"N={quorum.n}, R={quorum.r}, W={quorum.w} from now on.")
+        run.out.note(f"quorum settings after this change: N={quorum.n} R={quorum.r} W={quorum.w}")

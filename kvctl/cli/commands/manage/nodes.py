@@ -15,18 +15,18 @@ from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cluster.cluster import Cluster
 from kvctl.errors import ClusterNotFoundError
-from kvctl.output.terminal.output import Table
+from kvctl.output.terminal.output import OutputFormat, Table
 from kvctl.output.text.durations import format_duration
 from kvctl_node.errors import InvalidRequestError
 
 Nodes = Annotated[
     Names,
     "NODE",
-    "Nodes, by name, or @b for all of the data center b; commas work, too.",
+    "Node names, separated by spaces or commas. @b selects all nodes in data center b.",
     known_nodes,
 ]
-All = Annotated[bool, "--all", "All nodes of the cluster."]
-NoWait = Annotated[bool, "Return at once, not when the nodes serve again."]
+All = Annotated[bool, "--all", "Select all nodes in the cluster."]
+NoWait = Annotated[bool, "Return without waiting for the nodes to be ready."]
 
 
 @command("start", goes_on=True)
@@ -35,7 +35,7 @@ def start(
 ) -> None:
     """Start nodes and wait until they are ready.
 
-    Returns when each serves again and its running peers see it.
+    A node is ready when it serves requests and all running peers can reach it.
 
     Examples:
       kvctl start n1 n2
@@ -50,7 +50,8 @@ def start(
 def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Stop nodes gracefully.
 
-    A node finishes what it is doing; one that does not end in time is killed.
+    Each node finishes its current work before it exits. A node that does not exit within the
+    timeout is killed.
 
     Examples:
       kvctl stop n3
@@ -67,19 +68,22 @@ def restart(
     nodes: Nodes = (),
     *,
     everyone: All = False,
-    rolling: Annotated[bool, "One after the other, each when all replicas agree again."] = False,
+    rolling: Annotated[
+        bool, "Restart one node at a time, waiting for the replicas to converge in between."
+    ] = False,
     no_wait: NoWait = False,
 ) -> None:
     """Stop nodes gracefully and start them again.
 
-    All at once, unless --rolling; --timeout is then for each of them.
+    By default, all selected nodes restart at the same time. With --rolling, they restart one at a
+    time and --timeout applies to each node.
 
     Examples:
       kvctl restart n1
-      kvctl restart --all --rolling    one after the other, clients notice nothing
+      kvctl restart --all --rolling    restart the cluster without downtime
     """
     if rolling and no_wait:
-        raise InvalidRequestError("--rolling and --no-wait contradict each other.")
+        raise InvalidRequestError("--rolling and --no-wait cannot be used together")
     with tells_what_runs(run):
         cluster = _chosen(run, nodes, everyone)
         done = cluster.restart(*nodes, wait=not no_wait, rolling=rolling)
@@ -90,7 +94,8 @@ def restart(
 def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Kill nodes immediately (SIGKILL).
 
-    Loses nothing that was acknowledged. kvctl start NODE brings it back.
+    Simulates a crash. No acknowledged writes are lost. Run `kvctl start NODE` to start a node
+    again.
 
     Examples:
       kvctl kill n2
@@ -103,7 +108,7 @@ def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
 def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Suspend nodes so that they stop responding (SIGSTOP).
 
-    What a machine looks like that swaps, hangs, or collects garbage for too long.
+    Simulates a machine that hangs, swaps heavily, or is stuck in a long garbage collection pause.
 
     Examples:
       kvctl pause n2
@@ -128,8 +133,8 @@ def wipe(
 ) -> None:
     """Erase the data of nodes and restart them empty.
 
-    What replacing a broken disk looks like: the node keeps its name and its place in the ring.
-    Wiping W or more nodes before the others caught up loses data.
+    Simulates replacing a failed disk: the node keeps its name and its position in the ring. Wiping
+    W or more nodes before the other replicas have caught up can lose acknowledged writes.
 
     Examples:
       kvctl wipe n3
@@ -139,30 +144,38 @@ def wipe(
     _show(run, "wiped", done)
     if done:
         run.out.told(
-            "the other owners fill what is empty now; until then it counts in no read. "
-            "kvctl wait converged waits for it."
+            "a wiped node does not count toward read quorums until it is rebuilt from the other "
+            "replicas"
         )
+        run.out.told("hint: run `kvctl wait converged` to wait for the rebuild")
 
 
 def _chosen(run: Invocation, nodes: tuple[str, ...], everyone: bool) -> Cluster:
     """The cluster. To its methods no name means all nodes, so that must be said."""
     if everyone and nodes:
-        raise InvalidRequestError("--all and names of nodes contradict each other.")
+        raise InvalidRequestError("--all cannot be used together with node names")
     if not everyone and not nodes:
-        raise InvalidRequestError("no node was named.", hint="name nodes, or say --all.")
+        raise InvalidRequestError(
+            "no nodes specified", hint="specify one or more nodes, or use --all"
+        )
     cluster = run.cluster()
     if nodes == ("all",) and "all" not in cluster.nodes:
-        raise InvalidRequestError("there is no node 'all'.", hint="--all means all nodes.")
+        raise InvalidRequestError("unknown node 'all'", hint="use --all to select all nodes")
     return cluster
 
 
 def _show(run: Invocation, verb: str, nodes: tuple[str, ...], for_s: float | None = None) -> None:
     document = {verb: list(nodes), "for_s": for_s} if for_s else {verb: list(nodes)}
-    run.out.done(document, Table((verb.upper(),), [(node,) for node in nodes]))
+    names = ", ".join(nodes)
+    if run.out.format is not OutputFormat.TABLE:
+        run.out.done(document, Table((verb.upper(),), [(node,) for node in nodes]))
+    elif nodes and not run.out.is_silent:
+        run.out.sentence(f"{verb} {names}")
     if not nodes:
-        run.out.told("nothing to do.")
+        run.out.told(f"nothing to do: no nodes needed to be {verb}")
     elif for_s:
-        run.out.told(f"undone by itself in {format_duration(for_s)}.")
+        undo = "resume" if verb == "paused" else "restart"
+        run.out.told(f"{names} will {undo} automatically in {format_duration(for_s)}")
 
 
 @contextmanager
@@ -171,21 +184,28 @@ def tells_what_runs(run: Invocation) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        run.out.note(_what_runs(run.cluster(may_be_new=True)))
+        for line in _what_runs(run.cluster(may_be_new=True)):
+            run.out.note(line)
         raise
 
 
-def _what_runs(cluster: Cluster) -> str:
+def _what_runs(cluster: Cluster) -> list[str]:
     try:
         pids, names = cluster.running_pids(), cluster.nodes
     except ClusterNotFoundError:
-        return "interrupted before anything was started."
+        return ["interrupted before any node was started"]
     ending = cluster.stopping() & pids.keys()  # what was asked to stop goes on stopping
     groups = {
-        ("runs", "run"): [node for node in names if node in pids and node not in ending],
-        ("is stopping", "are stopping"): [node for node in names if node in ending],
-        ("does not run", "do not run"): [node for node in names if node not in pids],
+        "running": [node for node in names if node in pids and node not in ending],
+        "stopping": [node for node in names if node in ending],
+        "not running": [node for node in names if node not in pids],
     }
-    told = [f"{', '.join(group)} {verb[len(group) > 1]}" for verb, group in groups.items() if group]
-    ways = "kvctl up starts what does not run, kvctl down stops all."
-    return f"interrupted: {', '.join(told)}. {ways}"
+    states = [
+        f"{', '.join(group)} {'is' if len(group) == 1 else 'are'} {state}"
+        for state, group in groups.items()
+        if group
+    ]
+    return [
+        f"interrupted: {'; '.join(states)}",
+        "hint: run `kvctl up` to start all nodes, or `kvctl down` to stop them",
+    ]

@@ -26,6 +26,7 @@ from kvctl.cluster_directory import cluster_names
 from kvctl.errors import ExitCode
 from kvctl.output.documents.cluster import UpDocument
 from kvctl.output.terminal.output import Columns, Table
+from kvctl.output.text.counts import counted
 from kvctl.output.text.durations import format_duration
 from kvctl_node.config.config_file import load_config
 
@@ -33,21 +34,58 @@ from kvctl_node.config.config_file import load_config
 class Wish(Struct, frozen=True):
     """What the cluster is to be like; what is left out stays as it is."""
 
-    nodes: Annotated[int | None, "-n", "--nodes", "How many nodes (default: 5).", NODE_COUNT] = None
-    dc: Annotated[dict[str, int], "DC=K,...", "Data centers, and their nodes.", NODE_COUNT] = {}
-    replicas: Annotated[str, "N", "N, copies of each key (default: 3); of centers a=3,b=2."] = ""
-    r: Annotated[int | None, "-r", "R, answers to wait for (default: most).", Between(1)] = None
-    w: Annotated[int | None, "-w", "W, replicas to wait for (default: most).", Between(1)] = None
-    mode: Annotated[Mode | None, "Who counts toward R and W: owners only, or stand-ins too."] = None
-    level: Annotated[Level | None, "Where requests need a quorum (default: all together)."] = None
-    capacity: Annotated[dict[str, float], "NODE=X,...", "2 owns twice as much as 1."] = {}
-    zone: Annotated[dict[str, str], "NODE=Z,...", "Failure domains, to spread replicas."] = {}
-    config: Annotated[Path | None, "A configuration file, TOML or JSON."] = None
-    durability: Annotated[Literal["os", "fsync"] | None, "fsync survives a power loss."] = None
-    base_port: Annotated[int | None, "P", "The first port; a node has 3.", Between(1, 65535)] = None
-    partitions: Annotated[int | None, "Parts of the ring (default: 1024).", Between(8)] = None
-    ephemeral: Annotated[bool, "Remove the cluster and its data when it stops."] = False
-    ttl_s: Annotated[Seconds | None, "--ttl", "Stop by itself after so long, such as 10m."] = None
+    nodes: Annotated[int | None, "-n", "--nodes", "Number of nodes (default: 5).", NODE_COUNT] = (
+        None
+    )
+    dc: Annotated[
+        dict[str, int], "DC=K,...", "Data centers and the number of nodes in each.", NODE_COUNT
+    ] = {}
+    replicas: Annotated[
+        str, "N", "Replication factor (default: 3). With --dc, set it per data center as a=3,b=2."
+    ] = ""
+    r: Annotated[int | None, "-r", "Read quorum (default: a majority of N).", Between(1)] = None
+    w: Annotated[int | None, "-w", "Write quorum (default: a majority of N).", Between(1)] = None
+    mode: Annotated[
+        Mode | None,
+        "Quorum mode. `sloppy` (default): fallback nodes count toward R and W. `strict`: only "
+        "primary replicas do.",
+    ] = None
+    level: Annotated[
+        Level | None,
+        "Consistency level across data centers. `local`: a majority in the client's data center. "
+        "`quorum` (default): R or W of all replicas. `each`: writes need a majority in every data "
+        "center.",
+    ] = None
+    capacity: Annotated[
+        dict[str, float],
+        "NODE=X,...",
+        "Relative node capacities: a node with capacity 2 owns twice as much data as a node with "
+        "capacity 1.",
+    ] = {}
+    zone: Annotated[
+        dict[str, str],
+        "NODE=Z,...",
+        "Zone (failure domain) of each node. Replicas are spread across zones.",
+    ] = {}
+    config: Annotated[Path | None, "Configuration file in TOML or JSON format."] = None
+    durability: Annotated[
+        Literal["os", "fsync"] | None,
+        "Write durability. `os` (default): acknowledged writes survive a process crash. `fsync`: "
+        "they also survive a power loss.",
+    ] = None
+    base_port: Annotated[
+        int | None,
+        "P",
+        "First port to use. Each node takes three consecutive ports.",
+        Between(1, 65535),
+    ] = None
+    partitions: Annotated[
+        int | None, "Number of token ranges in the ring (default: 1024).", Between(8)
+    ] = None
+    ephemeral: Annotated[bool, "Delete the cluster and its data when it stops."] = False
+    ttl_s: Annotated[
+        Seconds | None, "--ttl", "Time after which the cluster stops automatically, such as 10m."
+    ] = None
 
 
 _REPLICAS = Parameter("replicas", Annotated[int, "N", "", Between(1)], None)
@@ -75,21 +113,21 @@ def up(
     run: Invocation,
     *,
     wish: Wish,
-    redis: Annotated[bool, "Let clients of Redis in, as kvctl gateway redis does."] = False,
-    fg: Annotated[bool, "Stay in the foreground; Ctrl-C stops the cluster."] = False,
-    no_wait: Annotated[bool, "Return at once, not when all nodes serve."] = False,
+    redis: Annotated[bool, "Also start the Redis gateway (see `kvctl gateway redis`)."] = False,
+    fg: Annotated[bool, "Run in the foreground; Ctrl-C stops the cluster."] = False,
+    no_wait: Annotated[bool, "Return without waiting for the nodes to be ready."] = False,
 ) -> None:
     """Start a cluster, creating it if it does not exist.
 
-    Repeating it is safe: what runs is left alone, and options left out keep what the cluster was
-    made with. It returns when every node serves and sees every other.
+    This command is idempotent: running nodes are left alone, and options that you omit keep their
+    current values. It returns when every node serves requests and can reach every other node.
 
     Examples:
       kvctl up                                 five nodes, N=3 R=2 W=2
       kvctl up -n 3 --mode strict --ttl 10m    three nodes for ten minutes
       kvctl up --zone n1=a,n2=b,n3=c -n 3      replicas in distinct zones
       kvctl up --dc a=3,b=3                    two data centers, each with all keys
-      kvctl up -c shop --config shop.toml      as the file says
+      kvctl up -c shop --config shop.toml      settings from a configuration file
     """
     refuse_together(fg=fg, no_wait=no_wait)
     options, cluster = _options(wish), run.cluster(may_be_new=True)
@@ -101,12 +139,12 @@ def up(
         if redis:
             settings = read_settings(cluster.directory) or GatewaySettings()
             cluster.set_gateway(settings)
-            run.out.note(f"redis-cli -p {settings.port} reaches it.")
+            run.out.note(f"the Redis gateway is ready; connect with `redis-cli -p {settings.port}`")
         if report.ends_in_s is not None:
             left = format_duration(max(round(report.ends_in_s), 1))
-            run.out.note(f"it stops by itself in {left}.")
+            run.out.note(f"the cluster will stop automatically in {left}")
         if fg:
-            run.out.note("Ctrl-C stops the cluster.")
+            run.out.note("press Ctrl-C to stop the cluster")
 
     if fg:
         run_in_foreground(up=start, is_up=lambda: bool(cluster.running_pids()), down=cluster.down)
@@ -123,45 +161,44 @@ def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
     if run.out.is_json:
         run.out.json_line(UpDocument.from_report(report))
         return
-    count = len(config.nodes)
-    what = f"cluster {report.cluster}: {count} node{'s' if count != 1 else ''}"
+    cluster, nodes = f"cluster {report.cluster!r}", counted(len(config.nodes), "node")
     if not report.started:
-        run.out.note(f"{what}, all of them ran already.")
+        run.out.note(f"{cluster} is already running ({nodes})")
         return
-    centers = ""
-    if config.replicas:
-        replicas = " and ".join(f"{count} in {dc}" for dc, count in config.replicas.items())
-        centers = f"; replicas: {replicas}; level {config.level}"
+    state = f"is up: {nodes} ready" if waited else f"is starting: {nodes} launched"
     run.out.note(
-        f"{what} {'serving' if waited else 'starting'} after {format_duration(report.seconds)}; "
-        f"N={quorum.n} R={quorum.r} W={quorum.w}, {quorum.mode}{centers}."
+        f"{cluster} {state} in {format_duration(report.seconds)} "
+        f"(N={quorum.n} R={quorum.r} W={quorum.w}, {quorum.mode} quorum)"
     )
+    if config.replicas:
+        replicas = ", ".join(f"{dc}={count}" for dc, count in config.replicas.items())
+        run.out.note(f"replicas per data center: {replicas}; consistency level: {config.level}")
 
 
 @command("down", goes_on=True)
 def down(
-    run: Invocation, *, purge: Annotated[bool, "Delete the cluster with all its data."] = False
+    run: Invocation, *, purge: Annotated[bool, "Delete the cluster and all of its data."] = False
 ) -> None:
     """Stop a cluster; add --purge to delete its data.
 
-    Nodes finish what they are doing; one that does not end in time is killed, which loses nothing
-    that was acknowledged.
+    Each node finishes its current work before it exits. A node that does not exit within the
+    timeout is killed; no acknowledged writes are lost.
 
     Examples:
-      kvctl down              stop all nodes, keep the data
-      kvctl down --purge      and delete the cluster
+      kvctl down              stop all nodes and keep their data
+      kvctl down --purge      stop all nodes and delete the cluster
     """
     report = run.cluster(may_be_new=True).down(purge=purge, grace_s=run.options.timeout or 10.0)
     if report.killed:
-        run.out.warn(f"had to be killed: {', '.join(report.killed)}.")
+        run.out.warn(f"killed {', '.join(report.killed)} after the graceful shutdown timed out")
     if run.out.is_json:
         run.out.json_line(report)
     elif report.purged:
-        run.out.note(f"cluster {report.cluster} is stopped and deleted.")
+        run.out.note(f"stopped and deleted cluster {report.cluster!r}")
     elif report.stopped or report.killed:
-        run.out.note(f"cluster {report.cluster} is stopped; kvctl up starts it again.")
+        run.out.note(f"stopped cluster {report.cluster!r}; run `kvctl up` to start it again")
     else:
-        run.out.note(f"cluster {report.cluster} was not running.")
+        run.out.note(f"cluster {report.cluster!r} was not running")
 
 
 @command("ls")
@@ -178,7 +215,7 @@ def ls(run: Invocation) -> None:
     }
     run.out.result({"clusters": clusters}, Table.of(clusters, columns), clusters)
     if not clusters:
-        run.out.told("there is no cluster yet; kvctl up starts one.")
+        run.out.told("no clusters found; run `kvctl up` to create one")
 
 
 def _stamp(at_ms: int) -> str:
@@ -188,16 +225,20 @@ def _stamp(at_ms: int) -> str:
 
 
 @command("doctor", goes_on=True)
-def doctor(run: Invocation, *, fix: Annotated[bool, "Mend what can be."] = False) -> ExitCode:
+def doctor(
+    run: Invocation,
+    *,
+    fix: Annotated[bool, "Repair the problems that can be fixed automatically."] = False,
+) -> ExitCode:
     """Diagnose leftover or corrupt state; --fix repairs it.
 
-    Looks at all clusters: processes nobody remembers, records of processes long gone, unreadable
-    configurations, loose permissions, nodes that refuse writes. Exits with 1 while something is
-    wrong. Injected faults are named, and are nothing wrong.
+    Checks all clusters for orphaned processes, stale process records, unreadable configuration
+    files, insecure file permissions, and nodes that reject writes. Exits with code 1 if any
+    problem remains. Injected faults are listed but do not count as problems.
 
     Examples:
-      kvctl doctor            what is wrong, and what --fix would do
-      kvctl doctor --fix      mend it
+      kvctl doctor            list problems and what --fix would do
+      kvctl doctor --fix      repair them
     """
     findings = Home(lock_wait_s=run.wait_timeout_s).doctor(fix=fix)
     columns: Columns = {
@@ -208,7 +249,7 @@ def doctor(run: Invocation, *, fix: Annotated[bool, "Mend what can be."] = False
     }
     run.out.result({"findings": findings}, Table.of(findings, columns), findings)
     if not findings:
-        run.out.told("nothing is wrong.")
+        run.out.told("no problems found")
     for name in cluster_names():
         faults = Cluster(name=name).network.remembered()
         if faults:  # made on purpose, so nothing is wrong; but many a riddle is one of them

@@ -22,6 +22,7 @@ import msgspec
 from kvctl.errors import ContradictionError
 from kvctl.output.documents.settings import ExplainDocument, LevelDocument
 from kvctl.output.documents.settings import GuaranteeDocument as Guarantee
+from kvctl.output.text.counts import counted
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 
@@ -43,30 +44,38 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
     yield LevelDocument(
         "local",
         config.level == "local",
-        f"Waits for a majority in the client's data center ({there}); R and W do not matter. An "
-        "acknowledged write is on those disks only, until the others have it.",
-        "A read sees what was written in its own center; what others wrote, once it has arrived.",
-        "A dark center changes nothing for the others. What two centers write meanwhile under one "
-        "key becomes siblings.",
+        "Reads and writes wait for a majority of the replicas in the client's data center "
+        f"({there}); R and W are ignored. An acknowledged write is stored only in that data "
+        "center until it replicates to the others.",
+        "A read sees writes made in its own data center immediately, and writes from other data "
+        "centers once they have replicated.",
+        "An outage in one data center does not affect the others. If disconnected data centers "
+        "write to the same key, the values become siblings.",
     )
     if r + w > n:
-        sees = f"R+W = {r + w} > N = {n}: a read sees every such write, wherever it was made."
+        sees = (
+            f"R+W = {r + w} > N = {n}, so a read sees every write acknowledged at this level, in "
+            "any data center."
+        )
     else:
-        sees = f"R+W = {r + w} is not more than N = {n}: a read may miss what was written last."
+        sees = f"R+W = {r + w} <= N = {n}, so a read can miss the latest write."
     yield LevelDocument(
         "quorum",
         config.level == "quorum",
-        f"Waits for W={w}, or R={r}, of all {n} owners, wherever they are.",
+        f"A write waits for W={w} and a read for R={r} of all {n} replicas, regardless of data "
+        "center.",
         sees,
         _when_dark(replicas, quorum),
     )
     yield LevelDocument(
         "each",
         config.level == "each",
-        f"A write waits for a majority in every data center ({there}), a read for one in its own; "
-        "R and W do not matter.",
-        "A read sees every such write, wherever it was made, and asks nobody in another center.",
-        "A dark center stops such writes everywhere; reads go on.",
+        f"A write waits for a majority of the replicas in every data center ({there}), and a read "
+        "waits for a majority in the client's data center; R and W are ignored.",
+        "A read sees every write acknowledged at this level without contacting another data "
+        "center.",
+        "If any data center is unreachable, writes at this level fail everywhere, but reads still "
+        "succeed.",
     )
 
 
@@ -80,9 +89,12 @@ def _when_dark(replicas: Mapping[str, int], quorum: QuorumConfig) -> str:
         if stops:
             stopped_by.setdefault(" and ".join(stops), []).append(center)
     if not stopped_by:
-        return "Any one center may be dark: the others have a quorum."
+        return (
+            "Any one data center can be unreachable: the others still have enough replicas for a "
+            "quorum."
+        )
     return " ".join(
-        f"If data center {' or '.join(centers)} cannot be reached, {what} stop."
+        f"If data center {' or '.join(centers)} is unreachable, {what} fail."
         for what, centers in stopped_by.items()
     )
 
@@ -97,8 +109,10 @@ def changed_live(cluster: str, old: QuorumConfig, given: Mapping[str, object]) -
     new = msgspec.structs.replace(old, **given)
     if new.n != old.n:
         raise ContradictionError(
-            f"N of the cluster {cluster} is {old.n} and cannot become {new.n} live.",
-            hint="N decides who owns a key; make a new cluster with --replicas and load the data.",
+            f"cannot change the replication factor (N) of cluster {cluster!r} from {old.n} to "
+            f"{new.n}",
+            hint="N determines where keys are stored; create a new cluster with --replicas and "
+            "load the data into it",
         )
     new.validate()
     return new
@@ -125,14 +139,15 @@ def explain(quorum: QuorumConfig, durability: str = "os") -> ExplainDocument:
             Guarantee(
                 "no_silent_choice",
                 True,
-                "Concurrent writes of one key are all kept, as siblings, until somebody resolves "
-                "them.",
+                "Concurrent writes to a key are all kept as siblings until a client resolves "
+                "them; there is no last-write-wins.",
             ),
             Guarantee(
                 "transactions",
                 False,
-                "Nothing spans two keys, and no setting makes the store linearizable: a write "
-                "whose fate is unknown may appear later, and a read may meet it before that.",
+                "There are no multi-key transactions, and no setting makes the store "
+                "linearizable: a write with an unknown outcome can take effect later, and some "
+                "reads may see it before others do.",
             ),
         ],
     )
@@ -143,20 +158,20 @@ def _reads_see_writes(quorum: QuorumConfig) -> Guarantee:
     overlap = r + w > n
     if not overlap:
         text = (
-            f"R+W = {r + w} is not more than N = {n}: a read may ask only replicas the last "
-            "write has not reached yet, and return an older value or not found."
+            f"Stale reads are possible because R+W = {r + w} <= N = {n}: a read may reach only "
+            "replicas that lack the latest write, and return an older value or no value."
         )
     elif mode == "strict":
         text = (
-            f"R+W = {r + w} > N = {n}: a read that begins after a write was acknowledged "
-            "returns that write, or a later one."
+            f"Reads see acknowledged writes because R+W = {r + w} > N = {n}: a read that starts "
+            "after a write is acknowledged returns that write or a newer one."
         )
     else:
         text = (
-            "Sloppy: a stand-in may have the write for an owner that is away, and a read on the "
-            "other side of a partition may miss it. While the owners of the key are reachable, a "
-            "read that begins after a write was acknowledged returns it, or a later one, since "
-            f"R+W = {r + w} > N = {n}."
+            "Stale reads are possible with a sloppy quorum: a fallback node can accept a write "
+            "for an unreachable replica, and a read on the other side of a network partition can "
+            "miss that write. While all of a key's primary replicas are reachable, a read returns "
+            f"the latest acknowledged write or a newer one, because R+W = {r + w} > N = {n}."
         )
     return Guarantee("read_your_writes", overlap and mode == "strict", text)
 
@@ -178,40 +193,47 @@ def _one_side_writes(quorum: QuorumConfig) -> Guarantee:
     majority = 2 * w > n
     if quorum.mode == "sloppy":
         text = (
-            "Sloppy: each side of a partition that has W healthy nodes goes on taking writes; what "
-            "both sides write becomes siblings."
+            "With a sloppy quorum, any side of a network partition that has at least W healthy "
+            "nodes keeps accepting writes. If both sides write to the same key, the values become "
+            "siblings."
         )
         return Guarantee("one_side_writes", False, text)
     if majority:
         text = (
-            f"W = {w} > N/2: two writes of a key always share a replica, so at most one side of a "
-            "partition takes writes of it; the other answers unavailable."
+            "At most one side of a network partition can accept writes to a key, because any two "
+            f"write quorums share a replica (W = {w} > N/2). On the other side, writes fail as "
+            "unavailable."
         )
     else:
         text = (
-            f"W = {w} is not more than N/2: both sides of a partition may take writes of one key; "
-            "what both write becomes siblings."
+            "Both sides of a network partition can accept writes to the same key, because write "
+            f"quorums need not overlap (W = {w} <= N/2). The conflicting values become siblings."
         )
     return Guarantee("one_side_writes", majority, text)
 
 
 def _available(what: str, n: int, needed: int, mode: str, letter: str) -> Guarantee:
     spare = n - needed
-    owners = f"{spare} of its {n} owner{'s' if n > 1 else ''}"
-    if mode == "strict":
+    if spare:
         text = (
-            f"N-{letter} = {spare}: {what} of a key go on with {owners} gone; with more they stop."
-        )
-    elif what == "writes":
-        text = (
-            f"Writes of a key go on with {owners} gone, and with more as long as {needed} healthy "
-            "node" + ("s are" if needed > 1 else " is") + " left to take them: stand-ins keep them "
-            "for the owners, with hints."
+            f"{what.capitalize()} tolerate the failure of {spare} of a key's {n} replicas "
+            f"(N-{letter} = {spare})."
         )
     else:
-        text = (
-            f"Reads of a key go on with {owners} gone, and with more as far as stand-ins hold the "
-            "key; a stand-in without it is no evidence that it does not exist."
+        need = "need" if mode == "strict" else "normally need"
+        text = f"{what.capitalize()} {need} every replica of a key (N-{letter} = 0)."
+    down = "If more are down" if spare else "If a replica is down"
+    if mode == "strict":
+        text += f" {down}, {what} of that key fail."
+    elif what == "writes":
+        text += (
+            f" {down}, fallback nodes accept the write and store a hint, so writes succeed as long "
+            f"as {counted(needed, 'healthy node is', 'healthy nodes are')} reachable."
+        )
+    else:
+        text += (
+            f" {down}, a read succeeds only if fallback nodes hold the key, because a fallback "
+            "node that lacks a key cannot prove that the key does not exist."
         )
     return Guarantee(f"{what}_survive_a_failure", spare > 0 or mode == "sloppy", text)
 
@@ -220,24 +242,32 @@ def _disk_loss(quorum: QuorumConfig) -> Guarantee:
     w = quorum.w
     if w == 1:
         text = (
-            "W = 1: an acknowledged write may be on a single disk until the others have it; if "
-            "that disk is destroyed before, the write is lost."
+            "With W = 1, an acknowledged write may exist on only one disk. If that disk fails "
+            "before the write is replicated, the write is lost."
         )
     else:
         text = (
-            f"An acknowledged write is on {w} disks; it survives {w - 1} of them being destroyed "
-            "before the others have caught up."
+            f"An acknowledged write is stored on at least {w} disks, so it survives the loss of "
+            f"{counted(w - 1, 'disk')} even before the remaining replicas catch up."
         )
     return Guarantee("acknowledged_writes_survive_a_lost_disk", w > 1, text)
 
 
 def _power_loss(quorum: QuorumConfig, durability: str) -> Guarantee:
     if durability == "fsync":
-        text = "fsync: an acknowledged write survives kill -9, and a power loss of all machines."
-    else:
         text = (
-            "os: an acknowledged write survives kill -9 of every node. In a power loss it survives "
-            f"while fewer than W = {quorum.w} machines lose power at once."
+            "With durability=fsync, an acknowledged write survives kill -9 and a simultaneous "
+            "power loss on all machines."
+        )
+    else:
+        outage = (
+            "a single machine loses power (W = 1)"
+            if quorum.w == 1
+            else f"W = {quorum.w} or more machines lose power at the same time"
+        )
+        text = (
+            "With durability=os, an acknowledged write survives kill -9 of every node, but it can "
+            f"be lost if {outage}."
         )
     return Guarantee("acknowledged_writes_survive_power_loss", durability == "fsync", text)
 
@@ -245,8 +275,9 @@ def _power_loss(quorum: QuorumConfig, durability: str) -> Guarantee:
 def _monotonic_reads(quorum: QuorumConfig) -> Guarantee:
     overlapping_reads = 2 * quorum.r > quorum.n or quorum.r + quorum.w > quorum.n
     text = (
-        "Two reads in a row may go back in time while a write is under way or its fate is unknown; "
-        "get --repair blocking prevents that"
+        "Reads are not monotonic: while a write is in flight or its outcome is unknown, a read "
+        "can return an older value than the previous read did. Reading with `--repair blocking` "
+        "prevents this"
     )
-    text += "." if overlapping_reads else ", once R+W > N."
+    text += "." if overlapping_reads else ", but only if R+W > N."
     return Guarantee("monotonic_reads", False, text)
