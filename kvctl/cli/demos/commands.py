@@ -24,10 +24,13 @@ from kvctl.output.terminal.streams import ReaderGoneError
 from kvctl_node.errors import InvalidRequestError
 
 ByStep = Annotated[bool, "Wait for Enter before each step."]
-InLab = Annotated[bool, "Play it in `kvctl lab`, where you can look at each message."]
+InLab = Annotated[
+    bool, "Run on a simulated cluster in `kvctl lab`, where you can inspect every message."
+]
 TimingOption = Annotated[
     Timing,
-    "How soon the scenario's own cluster notices things: as a real one, or four times as fast.",
+    "Gossip, failure detection and handoff intervals of the temporary cluster. "
+    "`real`: the normal intervals. `fast`: four times as fast.",
 ]
 
 
@@ -38,37 +41,44 @@ def known_demos(_: str | None) -> Iterable[str]:
 @command("demo")
 def demo(
     run: Invocation,
-    name: Annotated[str | None, "NAME", "Which one.", known_demos] = None,
+    name: Annotated[
+        str | None, "NAME", "Demo to run. Omit it to list the demos.", known_demos
+    ] = None,
     *,
     step: ByStep = False,
     timing: TimingOption = "real",
-    dashboard: Annotated[bool, "Tell it on the dashboard, step by step."] = False,
+    dashboard: Annotated[bool, "Run the demo step by step in the dashboard."] = False,
     lab: InLab = False,
-    show: Annotated[bool, "Print the scenario file instead of playing it."] = False,
-    all_: Annotated[bool, "Play all of them, in the order in which one explains the next."] = False,
+    show: Annotated[bool, "Print the demo's scenario file instead of running it."] = False,
+    all_: Annotated[bool, "Run all demos in teaching order."] = False,
 ) -> ExitCode:
     """Run a guided failure demo, or list the demos.
 
-    On a cluster of its own, removed at the end, unless -c names one. Shows every command it runs,
-    checks what it claims, and exits with 0 if all of it holds, 1 if not, and 7 if the demo could
-    not find out, since a fault hit nothing or nothing was read.
+    The demo runs on a temporary cluster unless you select an existing one with -c. It shows each
+    command and checks the result. The exit code is 0 if all checks pass, 1 if a check fails, and 7
+    if the run is inconclusive, for example because an injected fault affected no messages.
 
     Examples:
-      kvctl demo                         list them
-      kvctl demo partition --step        play one, at your own pace
-      kvctl demo partition --dashboard   the same, and see the cluster meanwhile
-      kvctl demo partition --lab         without processes; you can go back, and try out more
-      kvctl demo --all --step            the course: half an hour, with questions
-      kvctl demo partition --show        its file, to read and to change
-      kvctl demo partition -c default    on a cluster that runs already
+      kvctl demo                         list the demos
+      kvctl demo partition --step        pause before each step
+      kvctl demo partition --dashboard   watch the cluster as the demo runs
+      kvctl demo partition --lab         simulate it, with undo and room to experiment
+      kvctl demo --all --step            take the 30-minute course, with quizzes
+      kvctl demo partition --show        print the scenario file
+      kvctl demo partition -c default    use an existing cluster
     """
     if all_:
         if show or dashboard or lab or name is not None:
-            raise InvalidRequestError("--all plays every demo.", hint="leave out the rest.")
+            raise InvalidRequestError(
+                "--all cannot be combined with a demo name, --show, --dashboard or --lab",
+                hint="omit --all to run a single demo",
+            )
         return _play_course(run, by_step=step, timing=timing)
     if name is None:
         if show or step or dashboard or lab:
-            raise InvalidRequestError("no demo was named.", hint="kvctl demo lists them.")
+            raise InvalidRequestError(
+                "missing demo name", hint="run `kvctl demo` to list the demos"
+            )
         _list(run)
     elif show:
         run.out.content(scenario_text(name).encode())
@@ -83,7 +93,7 @@ def demo(
 @command("run")
 def run_file(
     run: Invocation,
-    file: Annotated[Path, "FILE", "The scenario, a TOML file."],
+    file: Annotated[Path, "FILE", "Scenario file in TOML format."],
     *,
     step: ByStep = False,
     timing: TimingOption = "real",
@@ -91,8 +101,9 @@ def run_file(
 ) -> ExitCode:
     """Run a scenario file.
 
-    On a cluster of its own, removed at the end, unless -c names one. Exits with 0 if all that the
-    scenario claims holds, 1 if not, and 7 if it could not find out.
+    The scenario runs on a temporary cluster unless you select an existing one with -c. The exit
+    code is 0 if all checks pass, 1 if a check fails, and 7 if the run is inconclusive. See
+    `kvctl help scenarios` for the file format.
 
     Examples:
       kvctl demo partition --show > mine.toml
@@ -107,10 +118,10 @@ def _list(run: Invocation) -> None:
     items = [{"name": one.name, "summary": one.summary} for one in scenarios]
     run.out.result(
         {"demos": items},
-        Table(("NAME", "WHAT IT SHOWS"), [(one.name, one.summary) for one in scenarios]),
+        Table(("NAME", "DESCRIPTION"), [(one.name, one.summary) for one in scenarios]),
         items,
     )
-    run.out.told(f"hint: kvctl demo {scenarios[0].name} --step plays one.")
+    run.out.told(f"hint: run `kvctl demo {scenarios[0].name} --step` to start the first demo")
 
 
 def _play_course(run: Invocation, *, by_step: bool, timing: Timing) -> ExitCode:
@@ -135,7 +146,8 @@ def _play(
     cluster = run.options.cluster
     if in_lab and (by_step or on_dashboard or cluster or timing != "real"):
         raise InvalidRequestError(
-            "--lab has a cluster and a clock of its own.", hint="leave out the rest."
+            "--lab cannot be combined with --step, --dashboard, --timing or -c",
+            hint="omit those options; the lab simulates its own cluster and clock",
         )
     try:
         result = (

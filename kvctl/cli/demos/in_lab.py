@@ -35,8 +35,8 @@ def run_of(scenario: Scenario) -> Run:
     centers = scenario.cluster.dc
     if any(len(name) > 1 for name in centers):
         raise ConfigError(
-            "in the lab, the name of a data center is one letter.",
-            hint="without --lab it is played on real nodes.",
+            "the lab supports only single-letter data center names",
+            hint="omit --lab to run the scenario on real nodes",
         )
     words = [f"dc={''.join(name * count for name, count in centers.items())}"]
     if not centers:
@@ -69,8 +69,8 @@ def runner_in(
     lacking = shell.lacks(one[0] for one in commands if tuple(one[:2]) != WITHOUT_CLUSTER)
     if lacking:
         raise InvalidRequestError(
-            f"{scenario.name} cannot be played in the lab, which has no kvctl {lacking[0]}.",
-            hint="without --lab it is played on real nodes.",
+            f"scenario {scenario.name!r} uses `kvctl {lacking[0]}`, which the lab does not support",
+            hint="omit --lab to run the scenario on real nodes",
         )
     return Runner(
         scenario,
@@ -79,6 +79,7 @@ def runner_in(
         keys={key: key for key in scenario.keys},
         clock=lambda: run.cluster.time_s,
         pause=lambda _: take(PAUSE) and None,
+        simulated=True,
     )
 
 

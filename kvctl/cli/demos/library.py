@@ -29,6 +29,6 @@ def scenario_text(name: str) -> str:
     """The file as it is, to read or to change. Raises `InvalidRequestError`."""
     names = scenario_names()
     if name not in names:
-        known = f"{did_you_mean(name, names)} there are {', '.join(names)}."
-        raise InvalidRequestError(f"there is no demo {name!r}.", hint=known.lstrip())
+        hint = did_you_mean(name, names) or f"choose one of: {', '.join(names)}"
+        raise InvalidRequestError(f"unknown demo {name!r}", hint=hint)
     return (_FOLDER / f"{name}.toml").read_text(encoding="utf-8")

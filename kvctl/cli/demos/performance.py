@@ -59,7 +59,7 @@ def perform_in_lab(scenario: Scenario, out: Output) -> Result:
         from kvctl.cli.demos.telling.on_lab import perform_on_lab  # noqa: PLC0415 - Textual takes half a second
 
         return perform_on_lab(scenario)
-    place = ["In the lab: the nodes' own code, without processes."]
+    place = ["Running in the lab, on a simulated cluster. Some commands show no output here."]
     return _tell(scenario, partial(runner_in, run_of(scenario), scenario), place, out)
 
 

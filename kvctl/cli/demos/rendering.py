@@ -1,108 +1,114 @@
-"""A command and its output, as text for people.
+"""The transcript of a command: its real output, kept apart from the demo's commentary.
 
-Commands and outputs are shown as they ran, but shortened. A variable with a long value is shown by
-its name. JSON has one field on each line, with long texts cut. A long output is cut after some
-lines.
+Everything in `Transcript.output` was printed by the command. Anything that the demo selects,
+reformats, omits or simulates goes into `Transcript.notes`, which are displayed as `#` comments.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
 from kvctl.cli.demos.claims.selection import NothingThereError, select
-from kvctl.cli.demos.claims.variables import Variables, names_in
 from kvctl.cli.demos.command import CommandResult
 from kvctl.output.text.command_lines import wants_json
-from kvctl.output.text.escaping import quoted
 
-WORD_SHOWN_MAX = 24
 VALUE_SHOWN_MAX = 110
 TEXT_SHOWN_MAX = 32
+"""Length limit for a string inside a list or object."""
+FIELD_SHOWN_MAX = 400
+"""Length limit for a string that `show` selects directly."""
 LINES_SHOWN_MAX = 16
+_JSON_ERROR = '{"error"'
 
 
-def command_line(arguments: Sequence[str], variables: Variables) -> str:
-    """`kvctl put cart milk --context "$seen"`: the line a person would type."""
-    words = ["kvctl"]
-    for argument in arguments:
-        filled = variables.fill(argument)
-        if len(filled) > WORD_SHOWN_MAX and names_in(argument):
-            words.append(f'"{argument}"')
-        else:
-            words.append(quoted(filled))
-    return " ".join(words)
+class Transcript(NamedTuple):
+    """The lines to display below a command."""
+
+    output: list[str]
+    notes: list[str]
 
 
-def output_lines(
-    outcome: CommandResult, arguments: Sequence[str], show: Sequence[str] | None
-) -> list[str]:
-    """The output of a command, line by line; `show` picks parts of a JSON document."""
-    lines = _document_lines(outcome, arguments, show) if wants_json(list(arguments)) else None
-    if lines is None:
-        lines = [] if show == [] else outcome.stdout.decode("utf-8", "replace").splitlines()
-    if len(lines) > LINES_SHOWN_MAX:
-        rest = len(lines) - LINES_SHOWN_MAX
-        lines = [*lines[:LINES_SHOWN_MAX], f"... and {rest} more lines"]
-    return [*(line.rstrip() for line in lines), *_remarks(outcome.stderr)]
+def transcript(
+    outcome: CommandResult,
+    arguments: Sequence[str],
+    show: Sequence[str] | None,
+    *,
+    simulated: bool = False,
+) -> Transcript:
+    """Split a command's result into real output and commentary.
+
+    `show` selects JSON fields to summarize in place of the output. The lab only approximates what
+    commands print, so a `simulated` result is all commentary.
+    """
+    stdout = outcome.stdout.decode("utf-8", "replace").splitlines()
+    stderr = outcome.stderr.splitlines()
+    document = outcome.document(arguments) if wants_json(list(arguments)) else None
+    notes = []
+    if show is not None and document is not None:
+        notes = _summary(document, show)
+        for line in stderr:
+            if line.startswith(_JSON_ERROR):
+                notes.append(f"error on stderr: {msgspec.json.decode(line)['error']['message']}")
+        stdout, stderr = [], [line for line in stderr if not line.startswith(_JSON_ERROR)]
+    elif show == [] and stdout:
+        stdout, notes = [], ["output omitted"]
+    elif len(stdout) > LINES_SHOWN_MAX:
+        stdout, notes = stdout[:LINES_SHOWN_MAX], [omitted(len(stdout) - LINES_SHOWN_MAX)]
+    output = [*stdout, *stderr]
+    if simulated and output:
+        return Transcript([], ["simulated result:", *(f"  {line}" for line in output), *notes])
+    return Transcript(output, notes)
 
 
-def _document_lines(
-    outcome: CommandResult, arguments: Sequence[str], show: Sequence[str] | None
-) -> list[str] | None:
-    document = outcome.document(arguments)
-    if document is None:
-        return None
+def omitted(count: int) -> str:
+    """Return the note for output that was cut short by `count` lines."""
+    return f"{count} more {'line' if count == 1 else 'lines'} of output omitted"
+
+
+def input_note(stdin: bytes) -> str:
+    """Describe the generated input of a command."""
+    first, *rest = stdin.decode().splitlines()
+    if not rest:
+        return f"standard input: {first}"
+    return f"standard input: {len(rest) + 1} lines, starting with {first}"
+
+
+def _summary(document: Any, show: Sequence[str]) -> list[str]:
     if isinstance(document, dict) and set(document) == {"error"}:
-        return []  # its sentence is among the remarks
-    if show is not None:
-        return _columns([(path, _selected(document, path)) for path in show])
-    if isinstance(document, list):
-        return [brief(one) for one in document]
-    if isinstance(document, dict):
-        return _columns([(name, brief(value)) for name, value in document.items()])
-    return [brief(document)]
+        show = [path for path in show if path.startswith("error")]
+    elif not show:
+        return ["output omitted"]
+    if not show:
+        return []
+    width = max(map(len, show))
+    rows = (f"  {path:<{width}}  {_selected(document, path)}" for path in show)
+    return ["summary of the JSON output:", *rows]
 
 
 def _selected(document: Any, path: str) -> str:
     try:
-        return brief(select(document, path))
+        value = select(document, path)
     except NothingThereError as error:
-        return f"({error.message.rstrip('.')})"
-
-
-def _columns(rows: list[tuple[str, str]]) -> list[str]:
-    width = max((len(name) for name, _ in rows), default=0)
-    return [f"{name:<{width}}  {value}" for name, value in rows]
-
-
-def _remarks(stderr: str) -> list[str]:
-    """What went to stderr; an error that came as JSON is shown as a sentence."""
-    remarks = []
-    for line in stderr.splitlines():
-        if line.startswith('{"error"'):
-            error = msgspec.json.decode(line)["error"]
-            remarks.append(f"error: {error['message']}")
-        elif line.strip():
-            remarks.append(line)
-    return remarks
+        return f"({error.message})"
+    return _cut(value, FIELD_SHOWN_MAX) if isinstance(value, str) else brief(value)
 
 
 def brief(value: Any) -> str:
     """A value on one line, cut where it is long."""
-    text = _written(value)
-    return text if len(text) <= VALUE_SHOWN_MAX else text[: VALUE_SHOWN_MAX - 3] + "..."
+    return _cut(_written(value), VALUE_SHOWN_MAX)
+
+
+def _cut(text: str, length: int) -> str:
+    return text if len(text) <= length else text[: length - 3] + "..."
 
 
 def _written(value: Any, *, within: bool = False) -> str:
-    if value is None:
-        return "nothing"
-    if isinstance(value, bool):
-        return "yes" if value else "no"
     if isinstance(value, str):
-        return value if len(value) <= TEXT_SHOWN_MAX else value[: TEXT_SHOWN_MAX - 3] + "..."
+        text = _cut(value, TEXT_SHOWN_MAX)
+        return f'"{text}"' if "," in text or not text else text  # one value, not a list
     if isinstance(value, list):
         if _is_clock_entry(value):
             return f"{value[0]}:{value[1]}"
@@ -111,7 +117,7 @@ def _written(value: Any, *, within: bool = False) -> str:
     if isinstance(value, dict):
         inner = ", ".join(f"{key}: {_written(one, within=True)}" for key, one in value.items())
         return f"{{{inner}}}"
-    return f"{value:g}" if isinstance(value, float) else str(value)
+    return f"{value:g}" if isinstance(value, float) else msgspec.json.encode(value).decode()
 
 
 def _is_clock_entry(value: list[Any]) -> bool:

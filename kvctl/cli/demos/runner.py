@@ -22,26 +22,39 @@ from kvctl.cli.demos.claims.check import CheckResult, Verdict, judge
 from kvctl.cli.demos.claims.selection import NothingThereError, select
 from kvctl.cli.demos.claims.variables import Variables
 from kvctl.cli.demos.command import CommandResult, Execute
-from kvctl.cli.demos.rendering import brief, command_line, output_lines
+from kvctl.cli.demos.rendering import brief, input_note, transcript
 from kvctl.cli.demos.scenario import Scenario, Step
 from kvctl.errors import ExitCode
-from kvctl.output.text.manual_pages import exit_code_meaning
+from kvctl.output.text.escaping import command
 
 REPEAT_PAUSE_S = 0.1
 NOT_RUN = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, ExitCode.TIMED_OUT)
 """Exit codes that say nothing about the store: the command was wrong, or could not run."""
 READING_COMMANDS = ("get", "scan", "dump", "conflicts")
+_EXIT_LABELS: dict[int, str] = {
+    ExitCode.DONE: "success",
+    ExitCode.NO: "negative result",
+    ExitCode.USAGE: "usage error",
+    ExitCode.UNAVAILABLE: "unavailable",
+    ExitCode.INDETERMINATE: "outcome unknown",
+    ExitCode.UNREACHABLE: "cluster unreachable",
+    ExitCode.CONFLICT: "unresolved siblings",
+    ExitCode.UNDECIDED: "inconclusive",
+    ExitCode.FAILED: "kvctl failed",
+    ExitCode.TIMED_OUT: "timed out",
+}
+_CHECK_LABELS = {Verdict.HOLDS: "passed", Verdict.NO: "failed", Verdict.UNDECIDED: "inconclusive"}
 
 
 class Result(msgspec.Struct, frozen=True):
-    """How a play ended; the document of `-o json`."""
+    """The result of a demo or scenario, as printed by `-o json`."""
 
     scenario: str
     verdict: Verdict
     reason: str
-    """The reason for the verdict, in one sentence."""
+    """Reason for the verdict."""
     steps: int
-    """How many were played."""
+    """Number of steps that were run."""
     checks: list[CheckResult]
     seconds: float
 
@@ -56,10 +69,10 @@ class Audience:
         """A command is about to run; it is repeated for `waits_s` seconds at most."""
 
     def on_output(self, lines: Sequence[str]) -> None:
-        """It ran, for the last time."""
+        """Show lines that the command printed on its last attempt."""
 
-    def on_names(self, names: dict[str, str]) -> None:
-        """Values from the output were given names."""
+    def on_notes(self, notes: Sequence[str]) -> None:
+        """Show commentary on the command, marked so that it cannot be mistaken for output."""
 
     def on_result(self, result: CheckResult) -> None:
         """Something was checked."""
@@ -89,9 +102,10 @@ class Runner:
         keys: dict[str, str],
         clock: Callable[[], float] = time.monotonic,
         pause: Callable[[float], None] = time.sleep,
+        simulated: bool = False,
     ) -> None:
         """`keys`: what the scenario's key names stand for. `clock` in monotonic seconds; `pause`
-        waits that many before a command is repeated.
+        waits that many before a command is repeated. `simulated`: the lab runs the commands.
         """
         self._scenario = scenario
         self._execute = execute
@@ -99,6 +113,7 @@ class Runner:
         self._variables = Variables(keys)
         self._clock = clock
         self._pause = pause
+        self._simulated = simulated
         self._results: list[CheckResult] = []
         self._done: set[str] = set()
         """Command lines that were run and did what they should."""
@@ -139,34 +154,36 @@ class Runner:
             if not step.run:
                 continue
             try:
-                line = command_line(step.arguments, self._variables)
                 arguments = [self._variables.fill(word) for word in step.arguments]
             except KeyError:
                 continue
+            line = command("kvctl", *arguments)
             if line in self._done:
                 continue
             self._audience.on_command(line, 0.0)
             outcome = self._execute(arguments, b"")
+            self._show(outcome, arguments, None)
             if outcome.code != (step.exit or ExitCode.DONE):
-                problems.append(f"{line} ended with {outcome.code}.")
+                problems.append(f"cleanup command `{line}` exited with code {outcome.code}")
         return problems
 
     def _play_step(self, number: int, step: Step) -> bool:
         """Run a step's command until all checks hold; False if the play ends here."""
-        line = command_line(step.arguments, self._variables)
-        self._audience.on_command(line, step.within_s)
         arguments = [self._variables.fill(word) for word in step.arguments]
-        look = self._look(number, step, arguments)
+        line = command("kvctl", *arguments)
+        self._audience.on_command(line, step.within_s)
+        stdin = step.input.render(self._variables) if step.input is not None else b""
+        if stdin:
+            self._audience.on_notes([input_note(stdin)])
+        look = self._look(number, step, arguments, stdin)
         deadline_s = self._clock() + step.within_s
         while not look.is_as_wanted and self._clock() < deadline_s:
             self._pause(REPEAT_PAUSE_S)
-            look = self._look(number, step, arguments)
+            look = self._look(number, step, arguments, stdin)
         show = None if step.show is None else [self._variables.fill(one) for one in step.show]
-        self._audience.on_output(output_lines(look.outcome, arguments, show))
+        self._show(look.outcome, arguments, show)
         self._variables.update(look.names)
-        if look.names:
-            self._audience.on_names({name: brief(one) for name, one in look.names.items()})
-        shown = [one for one in look.results if one.claim != _ran(step)]
+        shown = [one for one in look.results if one.claim != _ran(arguments)]
         for result in shown if look.is_as_wanted else look.results:
             self._results.append(result)
             self._audience.on_result(result)
@@ -174,9 +191,15 @@ class Runner:
             self._done.add(line)
         return look.is_as_wanted
 
-    def _look(self, number: int, step: Step, arguments: Sequence[str]) -> _Look:
+    def _show(
+        self, outcome: CommandResult, arguments: Sequence[str], show: Sequence[str] | None
+    ) -> None:
+        output, notes = transcript(outcome, arguments, show, simulated=self._simulated)
+        self._audience.on_output(output)
+        self._audience.on_notes(notes)
+
+    def _look(self, number: int, step: Step, arguments: Sequence[str], stdin: bytes) -> _Look:
         """Run the command once and check its output."""
-        stdin = step.input.render(self._variables) if step.input is not None else b""
         outcome = self._execute(arguments, stdin)
         document = outcome.document(arguments)
         results = [_judge_exit(number, step, arguments, outcome)]
@@ -187,8 +210,10 @@ class Runner:
             try:
                 names[name] = select(document, self._variables.fill(selection))
             except NothingThereError as error:
-                reason = f"nothing to call ${name}: {error.message}"
-                results.append(CheckResult(number, _ran(step), Verdict.UNDECIDED, None, reason))
+                reason = f"cannot set variable {name!r}: {error.message}"
+                results.append(
+                    CheckResult(number, _ran(arguments), Verdict.UNDECIDED, None, reason)
+                )
                 return _Look(outcome, results, names)
         variables = Variables(self._variables | names)
         for check in step.require:
@@ -202,22 +227,27 @@ class Runner:
         for verdict in (Verdict.NO, Verdict.UNDECIDED):
             for result in self._results:
                 if result.verdict is verdict:
-                    why = explained(result).rstrip(".")
-                    return verdict, f"step {result.step}, not so that {result.claim}: {why}."
+                    where = f"{check_label(result)} in step {result.step}"
+                    return verdict, f"{where}: {result.claim}; {explained(result)}"
         if not any(step.check or step.exit is not None for step in self._scenario.steps):
-            return Verdict.UNDECIDED, "the scenario claims nothing, so nothing was tested."
-        return Verdict.HOLDS, f"all {len(self._results)} checks held."
+            return Verdict.UNDECIDED, "the scenario has no checks, so nothing was tested"
+        count = len(self._results)
+        return Verdict.HOLDS, "1 check passed" if count == 1 else f"all {count} checks passed"
+
+
+def check_label(result: CheckResult) -> str:
+    """Return `check passed`, `check failed` or `check inconclusive`."""
+    return f"check {_CHECK_LABELS[result.verdict]}"
 
 
 def explained(result: CheckResult) -> str:
-    """What was found instead, and what it should be."""
-    found = "" if result.found is None else f"found {brief(result.found)}, "
-    return found + result.problem
+    """What was expected, and what was found instead."""
+    return result.problem + ("" if result.found is None else f", got {brief(result.found)}")
 
 
-def _ran(step: Step) -> str:
+def _ran(arguments: Sequence[str]) -> str:
     """The claim about a command whose step says nothing about its exit code."""
-    return f"{' '.join(step.arguments[:2])} can be run"
+    return f"`{command('kvctl', *arguments[:2])}` succeeds"
 
 
 def _judge_exit(
@@ -225,16 +255,19 @@ def _judge_exit(
 ) -> CheckResult:
     """Whether the exit code is the one in the scenario; if there is none, whether it is 0."""
     wanted = ExitCode.DONE if step.exit is None else step.exit
-    claim = _ran(step) if step.exit is None else f"{arguments[0]} exits with {_meaning(wanted)}"
+    claim = _ran(arguments)
+    if step.exit is not None:
+        claim = f"`{arguments[0]}` exits with code {_labeled(wanted, arguments)}"
     if outcome.code == wanted:
         return CheckResult(number, claim, Verdict.HOLDS, outcome.code)
     read_nothing = arguments[0] in READING_COMMANDS and outcome.code == ExitCode.UNAVAILABLE
     says_nothing = step.exit is None or outcome.code in NOT_RUN or read_nothing
-    problem = f"it ended with {_meaning(outcome.code)}, not {_meaning(wanted)}"
+    problem = f"expected exit code {int(wanted)}, got {_labeled(outcome.code, arguments)}"
     verdict = Verdict.UNDECIDED if says_nothing else Verdict.NO
     return CheckResult(number, claim, verdict, None, problem)
 
 
-def _meaning(code: int) -> str:
-    meaning = exit_code_meaning(int(code)).rstrip(".")
-    return f"{code} ({meaning[:1].lower()}{meaning[1:]})" if meaning else str(int(code))
+def _labeled(code: int, arguments: Sequence[str]) -> str:
+    is_missing_key = code == ExitCode.NO and arguments[0] == "get"
+    label = "key not found" if is_missing_key else _EXIT_LABELS.get(code)
+    return f"{int(code)} ({label})" if label else str(int(code))

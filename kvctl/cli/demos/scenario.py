@@ -65,10 +65,12 @@ class ScenarioError(ConfigError):
 
 
 class Lines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a command reads from standard input: `count` lines, in which $n counts from 1."""
+    """Generated lines for a command's standard input."""
 
     count: int
+    """Number of lines, from 1 to 100,000."""
     line: str
+    """Template for each line. `$n` is the line number, starting at 1."""
 
     def render(self, variables: Variables) -> bytes:
         return b"".join(
@@ -78,26 +80,26 @@ class Lines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An explanation, or a command with checks of its output, or both."""
+    """A step has narration, a command with optional checks, or both."""
 
     say: str = ""
-    """What the reader is told before the command runs."""
+    """Narration to print before the command runs."""
     run: str = ""
-    """A kvctl command."""
+    """Command to run, starting with `kvctl`. Pipes and redirection are not supported."""
     exit: int | None = None
-    """The exit code that it has to end with, as a claim."""
+    """Expected exit code. If omitted, a nonzero exit code makes the run inconclusive."""
     let: dict[str, str] = {}
-    """Variable → selection from the output."""
+    """Variables to set from the output, as `name = "selector"` pairs."""
     check: list[Check] = []
-    """Claims about the output: if one does not hold, nor does the scenario."""
+    """Assertions about the output. If one fails, the scenario fails."""
     require: list[Check] = []
-    """What the claims need to mean anything: if it fails, the scenario is undecided."""
+    """Preconditions for the checks. If one is not met, the run is inconclusive."""
     within: str = ""
-    """How long the command may be repeated until all of that holds, such as `10s`."""
+    """How long to retry the command until the step passes, such as `10s` (default: no retries)."""
     show: list[str] | None = None
-    """Which parts of a JSON output to show, as selections (default: all of it)."""
+    """Selectors for JSON fields to summarize in place of the output. `[]` hides the output."""
     input: Lines | None = None
-    """What the command reads from standard input."""
+    """Lines to send to the command's standard input."""
 
     @property
     def arguments(self) -> list[str]:
@@ -105,10 +107,13 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         try:
             words = shlex.split(self.run)
         except ValueError as error:
-            raise ConfigError(f"{self.run!r} cannot be split into words: {error}.") from error
+            raise ConfigError(
+                f"cannot parse command {self.run!r}: {_lowered(str(error))}"
+            ) from error
         if words[:1] != ["kvctl"] or len(words) < 2:
             raise ConfigError(
-                f"{self.run!r} is not a kvctl command.", hint="for example kvctl get $cart."
+                f"{self.run!r} is not a kvctl command",
+                hint="write the full command, such as `kvctl get $cart`",
             )
         return words[1:]
 
@@ -121,9 +126,11 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Check one step, given the variables that are `known`; adds its own. `ConfigError`."""
         if not self.run:
             if not self.say:
-                raise ConfigError("there is neither say nor run in it.")
+                raise ConfigError("a step must have `say` or `run`")
             if self.let or self.check or self.require or self.exit is not None:
-                raise ConfigError("it looks at an output, but runs no command.")
+                raise ConfigError(
+                    "a step with `let`, `check`, `require` or `exit` must also have `run`"
+                )
         else:
             _check_command(self.arguments)
         checks = (*self.check, *self.require)
@@ -140,28 +147,40 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if self.input is not None:
             _check_names((self.input.line,), known | {COUNTER})
             if not 1 <= self.input.count <= LINES_MAX:
-                raise ConfigError(f"input.count must be from 1 to {LINES_MAX}.")
+                raise ConfigError(f"`input.count` must be between 1 and {LINES_MAX}")
         assert self.within_s >= 0  # parses it
         known.update(self.let)
 
 
 class ScenarioCluster(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The cluster a scenario is played on; the sections are those of a configuration file."""
+    """The cluster that the scenario needs. See `kvctl help settings` for the subsections."""
 
     nodes: int = 5
+    """Number of nodes (default: 5)."""
     replicas: int = 3
+    """Replication factor N (default: 3)."""
     r: int = 2
+    """Read quorum (default: 2)."""
     w: int = 2
+    """Write quorum (default: 2)."""
     mode: str = "sloppy"
+    """Quorum mode: `sloppy` (the default) or `strict`."""
     dc: dict[str, int] = {}
-    """How many nodes each data center has, in place of `nodes`, `replicas`, `r` and `w`."""
+    """Number of nodes in each data center. Overrides `nodes`, `replicas`, `r` and `w`."""
     partitions: int = 1024
+    """Number of token ranges in the ring (default: 1024)."""
     zone: dict[str, str] = {}
+    """Zone of each node, by node name."""
     capacity: dict[str, float] = {}
+    """Relative capacity of each node, by node name."""
     storage: StorageConfig = StorageConfig()
+    """Storage engine settings."""
     limits: LimitsConfig = LimitsConfig()
+    """Size and rate limits."""
     timing: TimingConfig = TimingConfig()
+    """Timeouts and intervals."""
     repair: RepairConfig = RepairConfig()
+    """Anti-entropy repair and tombstone GC settings."""
 
     def to_config(self) -> ClusterConfig:
         """The configuration of a cluster made for it. Raises `ConfigError`."""
@@ -183,29 +202,30 @@ class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A whole file. `name` is that of the file, without its ending."""
+    """Top-level fields. Only `title` and `step` are required."""
 
     title: str
-    """What it shows, as a heading."""
+    """Heading printed at the start of the run."""
     steps: list[Step] = msgspec.field(name="step")
-    """What is played, in this order."""
+    """Steps to run, in order (at most 200)."""
     summary: str = ""
-    """One line for the list of demos."""
+    """One-line description for the list of demos."""
     question: str = ""
-    """The question that the scenario answers."""
+    """Question that the scenario answers, printed below the title."""
     conclusion: str = ""
-    """What follows if all checks hold."""
+    """Text printed at the end if all checks pass."""
     quiz: list[Question] = []
-    """Questions to the reader at the end, each with `ask` and `answer`."""
+    """Review questions printed after the conclusion, each with `ask` and `answer`."""
     keys: list[str] = []
-    """Names of keys: `$cart` in a command is then a key that nobody else uses."""
+    """Variables that expand to unused keys. On an existing cluster, each gets a random suffix."""
     own_cluster_only: bool = False
-    """True if it destroys data, or needs a cluster without a past. Then -c is refused."""
+    """Whether to reject `-c`. Set this if the scenario destroys data or needs a fresh cluster."""
     cluster: ScenarioCluster = ScenarioCluster()
-    """What it is played on."""
+    """Cluster size and settings."""
     finally_: list[Step] = msgspec.field(name="finally", default_factory=list)
-    """Steps that undo changes to a cluster that was there before."""
+    """Cleanup steps. They run only on an existing cluster (`-c`), even if the scenario fails."""
     name: str = ""
+    """Set by kvctl to the file name without its extension."""
 
 
 def parse_scenario(text: str, *, source: str, name: str = "") -> Scenario:
@@ -219,13 +239,13 @@ def parse_scenario(text: str, *, source: str, name: str = "") -> Scenario:
         ) from error
     for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
         if len(steps) > STEPS_MAX:
-            raise ScenarioError(f"{source}: {len(steps)} steps; at most {STEPS_MAX} are taken.")
+            raise ScenarioError(
+                f"{source}: too many steps ({len(steps)}); the limit is {STEPS_MAX}"
+            )
         known = set(scenario.keys) if section == "step" else _all_names(scenario)
         _check_steps(section, steps, text, source, partial(Step.validate, known=known))
     if not scenario.steps:
-        raise ScenarioError(
-            f"{source}: there is no step in it.", hint="a step begins with [[step]]."
-        )
+        raise ScenarioError(f"{source}: the scenario has no steps", hint="add a [[step]] section")
     try:
         scenario.cluster.to_config()
         for key in scenario.keys:
@@ -242,13 +262,15 @@ def load_scenario(path: Path) -> Scenario:
         with path.open("rb") as file:
             data = file.read(SCENARIO_BYTES_MAX + 1)
     except OSError as error:
-        raise ScenarioError(f"cannot read {path}: {error.strerror}.") from error
+        raise ScenarioError(f"cannot read {path}: {error.strerror}") from error
     if len(data) > SCENARIO_BYTES_MAX:
-        raise ScenarioError(f"{path} is larger than {SCENARIO_BYTES_MAX} bytes.")
+        raise ScenarioError(f"scenario file {path} is larger than {SCENARIO_BYTES_MAX} bytes")
     try:
         text = plain_text(data).decode("utf-8")
     except UNREADABLE as error:
-        raise ScenarioError(f"{path} is no scenario: {why_unreadable(error, data)}.") from error
+        raise ScenarioError(
+            f"invalid scenario file {path}: {why_unreadable(error, data)}"
+        ) from error
     scenario = parse_scenario(text, source=str(path), name=printable(path.stem))
     for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
         _check_steps(section, steps, text, str(path), _check_options)
@@ -268,23 +290,31 @@ def _check_steps(
 
 
 def _check_command(arguments: list[str]) -> None:
-    if arguments[0] in REFUSED_COMMANDS or arguments[0].startswith(("-", "$")):
+    if arguments[0] in REFUSED_COMMANDS:
         raise ConfigError(
-            f"kvctl {arguments[0]} cannot stand in a scenario.",
-            hint="it begins with the command, and its cluster is made for it and ends with it.",
+            f"`kvctl {arguments[0]}` is not allowed in a scenario",
+            hint="remove this step; a scenario cannot create or shut down its cluster, "
+            "run another scenario, or run indefinitely",
+        )
+    if arguments[0].startswith(("-", "$")):
+        raise ConfigError(
+            f"expected a command name after `kvctl`, got {arguments[0]!r}",
+            hint="put options and variables after the command name",
         )
     if arguments[0] not in COMMANDS:
-        raise ConfigError(
-            f"kvctl has no command {arguments[0]!r}.", hint=hint_for_command(arguments[0])
-        )
+        raise ConfigError(f"unknown command {arguments[0]!r}", hint=hint_for_command(arguments[0]))
     for option in ENDLESS_OPTIONS:
         if option in arguments:
             raise ConfigError(
-                f"{option} never ends by itself.", hint="within = '10s' repeats a command instead."
+                f"{option} is not allowed in a scenario because the command would never exit",
+                hint="use `within = '10s'` to retry the command instead",
             )
     for argument in arguments:
         if argument in ("-c", "--cluster") or argument.startswith("--cluster="):
-            raise ConfigError(f"{argument}: a scenario is played on one cluster.")
+            raise ConfigError(
+                f"{argument} is not allowed in a step: all steps run on the same cluster",
+                hint="pass -c to `kvctl run` instead",
+            )
 
 
 def _check_options(step: Step) -> None:
@@ -296,18 +326,17 @@ def _check_names(texts: Iterable[str], known: set[str]) -> None:
     for text in texts:
         for name in names_in(text):
             if name not in known:
-                raise ConfigError(
-                    f"nothing has been called ${name} so far.",
-                    hint=f"there are {', '.join(sorted(known)) or 'none yet'}; let = "
-                    f'{{ {name} = "..." }} takes it from an output.',
-                )
+                hint = f'define it in an earlier step with `let = {{ {name} = "SELECTOR" }}`'
+                if known:
+                    hint += f", or use one of: {', '.join(sorted(known))}"
+                raise ConfigError(f"undefined variable ${name}", hint=hint)
 
 
 def _check_name(name: str, what: str) -> None:
     if not NAME.match(name):
         raise ConfigError(
-            f"{name!r} is no name for a {what}.",
-            hint="names are a letter, then letters, digits or underscores, lower case.",
+            f"invalid {what} name {name!r}",
+            hint="use lowercase letters, digits and underscores, starting with a letter",
         )
 
 
@@ -319,11 +348,11 @@ def _located(message: str, text: str, source: str) -> str:
     """msgspec's error message, with the step and line in place of its path."""
     place = _PLACE.search(message)
     if place is None:
-        return f"{source}: {_lowered(plain_reason(message))}."
+        return f"{source}: {_lowered(plain_reason(message))}"
     where = _place(place[1], int(place[2]), text)
     field = place[3].lstrip(".")
     sentence = _lowered(plain_reason(message[: place.start()]))
-    return f"{source}, {where}: {f'{field}: ' if field else ''}{sentence}."
+    return f"{source}, {where}: {f'{field}: ' if field else ''}{sentence}"
 
 
 def _lowered(sentence: str) -> str:

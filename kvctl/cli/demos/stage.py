@@ -56,7 +56,7 @@ def own_stage(scenario: Scenario, timing: Timing, *, timeout_s: float) -> Iterat
         config = msgspec.structs.replace(config, timing=faster(config.timing))
     with Cluster(config=config, timeout_s=timeout_s) as cluster, home_set_to(str(cluster.home)):
         sentences = [
-            f"On a cluster of its own, removed at the end: {_words(cluster.config)}.",
+            f"Running on a temporary cluster: {_words(cluster.config)}.",
             "To watch it from another terminal: "
             f"{HOME_VARIABLE}={quoted(str(cluster.home))} kvctl dashboard",
         ]
@@ -75,7 +75,7 @@ def standing_stage(scenario: Scenario, name: str) -> Stage:
     return Stage(
         directory.name,
         {key: f"{key}-{mark}" for key in scenario.keys},
-        [f"On the cluster {directory.name}: {_words(config)}."],
+        [f"Running on cluster {directory.name!r}: {_words(config)}."],
         lives_on=True,
     )
 
@@ -93,16 +93,18 @@ def faster(timing: TimingConfig) -> TimingConfig:
 
 def _check_fits(scenario: Scenario, config: ClusterConfig) -> None:
     wanted, quorum = scenario.cluster, config.quorum
+    hint = "omit -c to run it on a temporary cluster"
     if scenario.own_cluster_only:
         raise ContradictionError(
-            f"{scenario.name} is only played on a cluster of its own.",
-            hint="leave -c out; it destroys data, or needs a cluster without a past.",
+            f"scenario {scenario.name!r} cannot run on an existing cluster: "
+            "it destroys data or needs a fresh cluster",
+            hint=hint,
         )
     if len(config.nodes) < wanted.nodes:
         raise ContradictionError(
-            f"{scenario.name} needs {wanted.nodes} nodes, and {config.name} has "
-            f"{len(config.nodes)}.",
-            hint="without -c it is played on a cluster of its own.",
+            f"scenario {scenario.name!r} needs {wanted.nodes} nodes, "
+            f"but cluster {config.name!r} has {len(config.nodes)}",
+            hint=hint,
         )
     for letter, asked, there in (
         ("n", wanted.replicas, quorum.n),
@@ -112,19 +114,19 @@ def _check_fits(scenario: Scenario, config: ClusterConfig) -> None:
     ):
         if asked != there:
             raise ContradictionError(
-                f"{scenario.name} is about {letter}={asked}, and {config.name} has {there}.",
-                hint="without -c it is played on a cluster of its own"
-                + ("." if letter == "n" else f"; kvctl config set {letter}={asked} changes it."),
+                f"scenario {scenario.name!r} needs {letter}={asked}, "
+                f"but cluster {config.name!r} has {letter}={there}",
+                hint=hint
+                if letter == "n"
+                else f"{hint}, or run `kvctl config set {letter}={asked}`",
             )
 
 
 def _words(config: ClusterConfig) -> str:
     quorum = config.quorum
     names = [spec.name for spec in config.nodes]
-    return (
-        f"{len(names)} nodes, {names[0]} to {names[-1]}, N={quorum.n} R={quorum.r} W={quorum.w}, "
-        f"{quorum.mode}"
-    )
+    nodes = f"{len(names)} nodes ({names[0]} to {names[-1]})" if names[1:] else "1 node"
+    return f"{nodes}, N={quorum.n} R={quorum.r} W={quorum.w}, {quorum.mode} quorum"
 
 
 @contextmanager

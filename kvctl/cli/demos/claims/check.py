@@ -42,28 +42,28 @@ _EXIT_CODES = {
 
 
 class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """`value` selects a part of the output; exactly one comparison says what that must be."""
+    """An assertion about a command's output: a `claim`, a `value` and exactly one comparison."""
 
     claim: str
-    """One sentence for people: what is true if the check holds."""
+    """Statement that the check verifies, shown in the transcript."""
     value: str
-    """Which part of the JSON output is looked at, such as `siblings[0].value`."""
+    """Selector for the value to check, such as `siblings[0].value`."""
     equals: Any = UNSET
-    """What it has to be."""
+    """The value must equal this."""
     differs_from: Any = UNSET
-    """What it must not be."""
+    """The value must not equal this."""
     any_order: list[Any] | UnsetType = UNSET
-    """These, in any order, and nothing else."""
+    """The value must be a list of exactly these elements, in any order."""
     contains: Any = UNSET
-    """A list that has this entry, or text that has this part."""
+    """The value must be a list with this element or a string with this substring."""
     lacks: Any = UNSET
-    """The opposite of `contains`."""
+    """The value must be a list without this element or a string without this substring."""
     at_least: int | float | UnsetType = UNSET
-    """The smallest number that it may be."""
+    """Inclusive lower bound for the value."""
     at_most: int | float | UnsetType = UNSET
-    """The largest."""
+    """Inclusive upper bound for the value."""
     less_than: str | UnsetType = UNSET
-    """Another selection from the same output."""
+    """Selector for another number in the same output, which must be greater than the value."""
 
     @property
     def comparison(self) -> tuple[str, Any]:
@@ -72,15 +72,18 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         given = [(name, expected) for name, expected in found.items() if expected is not UNSET]
         if len(given) != 1:
             raise ConfigError(
-                f"the check {self.claim!r} needs exactly one comparison, not {len(given)}.",
-                hint=f"one of {', '.join(_COMPARISONS)}.",
+                f"check {self.claim!r} must have exactly one comparison, but has {len(given)}",
+                hint=f"use one of: {', '.join(_COMPARISONS)}",
             )
         return given[0]
 
     def validate(self) -> None:
         """Raises `ConfigError`, or `SelectionSyntaxError`, when the check makes no sense."""
         if not self.claim.strip():
-            raise ConfigError("a check needs a claim: one sentence for people.")
+            raise ConfigError(
+                "check has an empty `claim`",
+                hint="describe what the check verifies in one sentence",
+            )
         name, expected = self.comparison
         for selection in (self.value, expected) if name == "less_than" else (self.value,):
             check_selection(selection.replace("$", ""))
@@ -94,12 +97,12 @@ class CheckResult(msgspec.Struct, frozen=True):
     """The result of one check. `found` is the selected value."""
 
     step: int
-    """Counted from 1."""
+    """Step number, starting at 1."""
     claim: str
     verdict: Verdict
     found: Any = None
     problem: str = ""
-    """What is wrong with it, for people; "" when nothing is."""
+    """Why the check did not pass; empty if it passed."""
 
 
 def _numbers(compare: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool]:
@@ -126,22 +129,25 @@ def _sorted(values: list[Any]) -> list[bytes]:
 
 
 _COMPARISONS: dict[str, tuple[str, Callable[[Any, Any], bool]]] = {
-    "equals": ("equal", operator.eq),
-    "differs_from": ("differ from", operator.ne),
+    "equals": ("{}", operator.eq),
+    "differs_from": ("anything but {}", operator.ne),
     "any_order": (
-        "be, in any order,",
+        "{} in any order",
         lambda found, these: isinstance(found, list) and _sorted(found) == _sorted(these),
     ),
-    "contains": ("contain", lambda found, it: isinstance(found, list | str) and _has(found, it)),
+    "contains": (
+        "a value containing {}",
+        lambda found, it: isinstance(found, list | str) and _has(found, it),
+    ),
     "lacks": (
-        "not contain",
+        "a value not containing {}",
         lambda found, it: isinstance(found, list | str) and not _has(found, it),
     ),
-    "at_least": ("be at least", _numbers(operator.ge)),
-    "at_most": ("be at most", _numbers(operator.le)),
-    "less_than": ("be less than", _numbers(operator.lt)),
+    "at_least": ("at least {}", _numbers(operator.ge)),
+    "at_most": ("at most {}", _numbers(operator.le)),
+    "less_than": ("less than {}", _numbers(operator.lt)),
 }
-"""Comparison → the words after 'it should', and whether it holds."""
+"""Comparison → the words after 'expected', and whether it holds."""
 
 
 def judge(
@@ -157,12 +163,12 @@ def judge(
             expected = select(document, expected)
     except NothingThereError as error:
         return CheckResult(
-            step, claim, Verdict.UNDECIDED, None, f"nothing to look at: {error.message}"
+            step, claim, Verdict.UNDECIDED, None, f"cannot evaluate the check: {error.message}"
         )
     words, holds = _COMPARISONS[comparison]
     if holds(found, expected):
         return CheckResult(step, claim, Verdict.HOLDS, found)
-    problem = f"it should {words} {msgspec.json.encode(expected).decode()}"
+    problem = f"expected {words.format(msgspec.json.encode(expected).decode())}"
     return CheckResult(step, claim, Verdict.NO if refutes else Verdict.UNDECIDED, found, problem)
 
 

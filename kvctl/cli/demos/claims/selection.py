@@ -46,14 +46,14 @@ def _total(values: list[Any]) -> Any:
 
 def _maximum(values: list[Any]) -> Any:
     if not values:
-        raise NothingThereError("there is no value to take the maximum of.")
+        raise NothingThereError("cannot take the maximum of an empty list")
     return max(_numbers(values))
 
 
 def _numbers(values: list[Any]) -> list[float]:
     for value in values:
         if isinstance(value, bool) or not isinstance(value, int | float):
-            raise NothingThereError(f"{value!r} is not a number.")
+            raise NothingThereError(f"{value!r} is not a number")
     return values
 
 
@@ -72,7 +72,7 @@ def select(document: Any, text: str) -> Any:
     if function is None:
         return value
     if not isinstance(value, list):
-        raise NothingThereError(f"{text} needs a list, and there is {value!r}.")
+        raise NothingThereError(f"{text} expects a list, got {value!r}")
     return function(value)
 
 
@@ -84,8 +84,8 @@ def _parse(text: str) -> tuple[Callable[[list[Any]], Any] | None, list[re.Match[
         function = _FUNCTIONS.get(call["function"])
         if function is None:
             raise SelectionSyntaxError(
-                f"there is no function {call['function']} in {text!r}.",
-                hint=f"there are {', '.join(_FUNCTIONS)}.",
+                f"unknown function {call['function']!r} in selector {text!r}",
+                hint=f"use one of: {', '.join(_FUNCTIONS)}",
             )
         path = call["path"].strip()
     steps: list[re.Match[str]] = []
@@ -94,13 +94,13 @@ def _parse(text: str) -> tuple[Callable[[list[Any]], Any] | None, list[re.Match[
         step = _STEP.match(path, place)
         if step is None:
             raise SelectionSyntaxError(
-                f"{text!r} cannot be read from {path[place:]!r} on.",
-                hint="for example siblings[*].value, nodes[id=n3].state or sum(faults[*].hits).",
+                f"invalid selector {text!r}: syntax error at {path[place:]!r}",
+                hint="use a path such as `siblings[*].value` or `sum(faults[*].hits)`",
             )
         steps.append(step)
         place = step.end()
     if not steps:
-        raise SelectionSyntaxError("a selection must name something, such as siblings[*].value.")
+        raise SelectionSyntaxError("empty selector", hint="use a path such as `siblings[*].value`")
     return function, steps
 
 
@@ -108,7 +108,7 @@ def _follow(value: Any, steps: list[re.Match[str]]) -> Any:
     for place, step in enumerate(steps):
         if step["index"] == "*":
             if not isinstance(value, list):
-                raise NothingThereError(f"[*] needs a list, and there is {value!r}.")
+                raise NothingThereError(f"[*] expects a list, got {value!r}")
             return [_follow(one, steps[place + 1 :]) for one in value]
         value = _take(value, step)
     return value
@@ -117,16 +117,18 @@ def _follow(value: Any, steps: list[re.Match[str]]) -> Any:
 def _take(value: Any, step: re.Match[str]) -> Any:
     if step["name"] is not None:
         if not isinstance(value, dict) or step["name"] not in value:
-            raise NothingThereError(f"there is no {step['name']}.")
+            raise NothingThereError(f"field {step['name']!r} not found")
         return value[step["name"]]
     if not isinstance(value, list):
-        raise NothingThereError(f"{step[0]} needs a list, and there is {value!r}.")
+        raise NothingThereError(f"{step[0]} expects a list, got {value!r}")
     if step["index"] is not None:
         index = int(step["index"])
         if index >= len(value):
-            raise NothingThereError(f"there are only {len(value)} entries.")
+            raise NothingThereError(
+                f"index {index} is out of range for a list of length {len(value)}"
+            )
         return value[index]
     for one in value:
         if isinstance(one, dict) and str(one.get(step["field"])) == step["wanted"]:
             return one
-    raise NothingThereError(f"there is none with {step['field']}={step['wanted']}.")
+    raise NothingThereError(f"no list element has {step['field']}={step['wanted']}")

@@ -22,7 +22,8 @@ def names_in(text: str) -> list[str]:
     for match in VARIABLE.finditer(text):
         if match["wrong"] is not None:
             raise ConfigError(
-                f"a $ in {text!r} begins no name.", hint="write $$ for a dollar sign itself."
+                f"expected a variable name after $ in {text!r}",
+                hint="use $$ for a literal dollar sign",
             )
         if match["name"]:
             names.append(match["name"])

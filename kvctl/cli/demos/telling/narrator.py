@@ -2,6 +2,7 @@
 
 All of it goes to standard output in the order in which it happens. Colours carry no information of
 their own. With `--step` the narrator waits for Enter before each step, until the input ends.
+Below a command, every line that the command did not print is a `#` comment.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import textwrap
 from collections.abc import Sequence
 
 from kvctl.cli.demos.claims.check import CheckResult, Verdict
-from kvctl.cli.demos.runner import Audience, Result, explained
+from kvctl.cli.demos.runner import Audience, Result, check_label, explained
 from kvctl.cli.demos.scenario import Question, Scenario
 from kvctl.output.terminal.output import Output
 from kvctl.output.terminal.streams import write_stderr
@@ -50,6 +51,7 @@ class Narrator(Audience):
         self._line("")
         for sentence in stage:
             self._paragraphs(sentence, "")
+        self._paragraphs("Lines that start with # are commentary, not command output.", "")
 
     def on_step(self, number: int, total: int, words: str) -> None:
         if self._by_step and number > 1:
@@ -63,25 +65,23 @@ class Narrator(Audience):
     def on_command(self, line: str, waits_s: float) -> None:
         if not self._head:
             self._line("")
-        patience = f"   (repeated, {format_duration(waits_s)} at most)" if waits_s else ""
-        self._line(f"{self._head or _INDENT}{self._style(f'$ {line}', bold=True)}{patience}")
+        retries = f"  # retried for up to {format_duration(waits_s)}" if waits_s else ""
+        shown = self._style(f"$ {line}", bold=True) + (retries and self._style(retries, dim=True))
+        self._line(f"{self._head or _INDENT}{shown}")
         self._head = ""
 
     def on_output(self, lines: Sequence[str]) -> None:
         for line in lines:
             self._line(f"{_INDENT}{printable(line, keep=_TAB)}")
 
-    def on_names(self, names: dict[str, str]) -> None:
-        told = ", ".join(f"${name} = {value}" for name, value in names.items())
-        self._line(f"{_INDENT}{self._style(told, dim=True)}")
+    def on_notes(self, notes: Sequence[str]) -> None:
+        for note in notes:
+            self._comment(note)
 
     def on_result(self, result: CheckResult) -> None:
-        label = result.verdict.value if result.verdict is not Verdict.NO else "NO"
-        claim = printable(result.claim)
-        text = f"{self._style(f'{label:<9}', color=_COLORS[result.verdict])} {claim}"
-        self._line(f"{_INDENT}{text}")
+        self._comment(f"{check_label(result)}: {result.claim}", _COLORS[result.verdict])
         if result.verdict is not Verdict.HOLDS:
-            self._line(f"{_INDENT}{'':<9} {printable(explained(result))}")
+            self._comment(f"  {explained(result)}")
 
     def closing(
         self, result: Result, conclusion: str, quiz: Sequence[Question], *, by_hand: bool
@@ -102,15 +102,27 @@ class Narrator(Audience):
                 self._line("")
                 self._paragraphs(question.ask, "question: ")
                 if by_hand:
-                    write_stderr("          Enter shows the answer ")
+                    write_stderr("          Press Enter to see the answer ")
                     sys.stdin.readline()
                 self._paragraphs(question.answer, "answer:   ")
 
     def _wait_for_enter(self) -> None:
-        write_stderr(f"\n{_INDENT}Enter goes on, Ctrl-C ends ")
+        write_stderr(f"\n{_INDENT}Press Enter to continue or Ctrl-C to quit ")
         if not sys.stdin.readline():
             self._by_step = False
             write_stderr("\n")
+
+    def _comment(self, text: str, color: int = 0) -> None:
+        """Print commentary, wrapped so that every line starts with `#`."""
+        for line in textwrap.wrap(
+            printable(text.replace(_TAB, "  ")),
+            self._width - len(_INDENT),
+            initial_indent="# ",
+            subsequent_indent="#     ",
+            break_long_words=False,
+            break_on_hyphens=False,
+        ):
+            self._line(f"{_INDENT}{self._style(line, color=color, dim=not color)}")
 
     def _paragraphs(self, text: str, head: str) -> None:
         """Text in paragraphs, wrapped; `head` stands before the first, the rest is indented."""

@@ -16,7 +16,8 @@ from textual.app import App
 from kvctl.cli.commands.observe.dashboard import watching_app
 from kvctl.cli.demos.claims.check import CheckResult, Verdict
 from kvctl.cli.demos.command import run_apart
-from kvctl.cli.demos.runner import Audience, Result, Runner, explained
+from kvctl.cli.demos.rendering import omitted
+from kvctl.cli.demos.runner import Audience, Result, Runner, check_label, explained
 from kvctl.cli.demos.scenario import Scenario
 from kvctl.cli.demos.stage import Stage
 from kvctl.dashboard.tui.widgets.glyphs import BAD, DIM, OK, WARN
@@ -50,7 +51,7 @@ class StoryTeller(Audience):
     def on_step(self, number: int, total: int, words: str) -> None:
         """A step without an explanation belongs to the one before."""
         if words or number == 1:
-            self._story.turn(f"{self._scenario.title}, {number} of {total}")
+            self._story.turn(f"{self._scenario.title} (step {number} of {total})")
             self._paragraphs(words)
 
     def on_command(self, line: str, waits_s: float) -> None:
@@ -60,20 +61,24 @@ class StoryTeller(Audience):
     def on_output(self, lines: Sequence[str]) -> None:
         # Tabs separate the columns of a command that prints lines; the pane would show their code.
         told = (line.replace("\t", "  ") for line in lines[:OUTPUT_LINES_MAX])
-        self._story.tell(*(Text(line, DIM) for line in told))
+        self._story.tell(*(Text(line) for line in told))
+        if len(lines) > OUTPUT_LINES_MAX:
+            self.on_notes([omitted(len(lines) - OUTPUT_LINES_MAX)])
+
+    def on_notes(self, notes: Sequence[str]) -> None:
+        self._story.tell(*(Text(f"# {note}".replace("\t", "  "), DIM) for note in notes))
 
     def on_result(self, result: CheckResult) -> None:
-        line = Text(f"{result.verdict.value:<10}", _STYLES[result.verdict])
-        self._story.tell(line.append(result.claim, ""))
+        self._story.tell(Text(f"# {check_label(result)}: {result.claim}", _STYLES[result.verdict]))
         if result.verdict is not Verdict.HOLDS:
-            self._story.tell(Text(explained(result), DIM))
+            self.on_notes([f"  {explained(result)}"])
 
     def closing(self, result: Result, conclusion: str) -> None:
         """The verdict, and what follows from it."""
-        self._story.turn(f"{self._scenario.title}: {result.verdict.value}")
+        self._story.turn(f"{self._scenario.title} (verdict: {result.verdict.value})")
         self._story.tell(Text(result.reason, _STYLES[result.verdict]))
         self._paragraphs(conclusion)
-        self._story.hint = "q leaves the dashboard"
+        self._story.hint = "q quit"
 
     def _paragraphs(self, text: str) -> None:
         paragraphs = (" ".join(one.split()) for one in text.strip().split("\n\n"))
