@@ -22,16 +22,16 @@ class Guarantee(StrEnum):
 
 
 GUARANTEES: dict[Guarantee, str] = {
-    Guarantee.DURABILITY: "Once all has settled, every acknowledged write is there or superseded.",
-    Guarantee.REFUSALS: "What was refused, or never written, is never read.",
-    Guarantee.DELETES: "Once all has settled, what was deleted or superseded is not back.",
-    Guarantee.RECENCY: "A read returns what was acknowledged before it began, or something later.",
-    Guarantee.READ_YOUR_WRITES: "A client's read returns its own last write, or something later.",
-    Guarantee.MONOTONIC_READS: "A client never reads something older than it has read before.",
-    Guarantee.WRITES_FOLLOW_READS: "Who sees a write also sees what its writer had read.",
-    Guarantee.SIBLINGS: "No value stands beside one that superseded it, and none stands twice.",
-    Guarantee.CONVERGENCE: "After the last fault all replicas become equal in bounded time.",
-    Guarantee.LINEARIZABILITY: "Each key behaves as one copy that is changed at one moment.",
-    Guarantee.SERIALIZABILITY: "Transactions of several steps fit into one order.",
+    Guarantee.DURABILITY: "After convergence, every acknowledged write is present or superseded.",
+    Guarantee.REFUSALS: "A read never returns a value that was rejected or never written.",
+    Guarantee.DELETES: "After convergence, no deleted or overwritten value has reappeared.",
+    Guarantee.RECENCY: "A read reflects every write that was acknowledged before the read began.",
+    Guarantee.READ_YOUR_WRITES: "A client always reads its own latest write or a newer value.",
+    Guarantee.MONOTONIC_READS: "A client never reads a value older than one it has already read.",
+    Guarantee.WRITES_FOLLOW_READS: "A read that sees a write also sees what the writer had read.",
+    Guarantee.SIBLINGS: "No sibling in a read is duplicated or superseded by another.",
+    Guarantee.CONVERGENCE: "All replicas converge within a bounded time after the last fault.",
+    Guarantee.LINEARIZABILITY: "Operations on a key appear to run atomically, in real-time order.",
+    Guarantee.SERIALIZABILITY: "Multi-step transactions appear to run in some serial order.",
 }
 """One sentence about each."""

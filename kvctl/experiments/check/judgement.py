@@ -46,17 +46,19 @@ def check(
     model = MODELS.get(workload)
     if model is None:
         raise InvalidRequestError(
-            f"there is no workload {workload!r}.", hint=f"there are {', '.join(MODELS)}."
+            f"unknown workload {workload!r}", hint=f"choose one of: {', '.join(MODELS)}"
         )
     names = (promised,) if isinstance(promised, str) else promised or ()
     demanded = frozenset(guarantee_named(name) for name in names)
     misfits = [
-        f"The operation that began at index {one.invoked} does not fit: {why}."
+        f"invalid operation at index {one.invoked}: {why}"
         for one in history.operations
         if (why := model.misfit(one))
     ]
     if misfits:
-        raise HistoryError(misfits, hint=f"name its workload: {', '.join(MODELS)}.")
+        raise HistoryError(
+            misfits, hint=f"specify the workload that produced the history: {', '.join(MODELS)}"
+        )
     accounts = [KeyAccount(model, key, found) for key, found in history.by_key.items()]
     by_value = _by_elements(accounts) if model.has_elements else check_totals(accounts)
     findings = [
@@ -79,7 +81,7 @@ def guarantee_named(name: str) -> Guarantee:
         return Guarantee(name)
     except ValueError as error:
         raise InvalidRequestError(
-            f"there is no guarantee {name!r}.", hint=f"there are {', '.join(Guarantee)}."
+            f"unknown guarantee {name!r}", hint=f"choose from: {', '.join(Guarantee)}"
         ) from error
 
 
@@ -89,7 +91,7 @@ def _less_the_unread(finding: Finding, accounts: Sequence[KeyAccount]) -> Findin
         return finding
     unread = [account.key for account in accounts if account.was_left_unread]
     if unread:
-        finding.gave_up = f"{unread[0]} could not be read in the end"
+        finding.gave_up = f"no final read of key {unread[0]} succeeded"
     return finding
 
 
@@ -108,5 +110,5 @@ def _by_elements(accounts: Sequence[KeyAccount]) -> list[Finding]:
     repeated = [account for account in accounts if account.repeated is not None]
     if not repeated:
         return findings
-    why = f"{repeated[0].repeated} was written twice to {repeated[0].key}"
+    why = f"the value {repeated[0].repeated} was written twice to key {repeated[0].key}"
     return [Finding(finding.guarantee, 0, gave_up=why) for finding in findings]

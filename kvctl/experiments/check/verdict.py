@@ -124,12 +124,47 @@ def summary_lines(verdict: Verdict) -> Iterator[str]:
     yield f"{verdict.result}: {verdict.why}"
     counts = ", ".join(f"{number:,} {name}" for name, number in verdict.operations.items())
     hits = ", ".join(f"{kind} {number:,}" for kind, number in hits_of(verdict.faults).items())
-    yield f"operations: {counts}. hits of faults: {hits or 'no faults'}."
+    yield f"operations: {counts}"
+    yield f"messages or processes affected by faults: {hits}" if hits else "faults: none"
     for violation in verdict.violations[1:VIOLATIONS_TOLD]:
-        yield f"also {violation.guarantee}: {violation.what}"
+        yield f"another {violation.guarantee} violation: {violation.what}"
     violated = sum(one.violated for one in verdict.findings if one.guarantee in verdict.promised)
     if violated > VIOLATIONS_TOLD:
-        yield f"and {violated - VIOLATIONS_TOLD:,} more."
+        yield f"violations not shown: {violated - VIOLATIONS_TOLD:,}"
+
+
+def result_labels(verdict: Verdict) -> dict[str, str]:
+    """Map each guarantee to its displayed result, marking violations that the verdict ignores."""
+    tolerated = _tolerated(verdict)
+    return {
+        finding.guarantee: finding.result + " (not required)" * (finding.guarantee in tolerated)
+        for finding in verdict.findings
+    }
+
+
+def tolerated_note(verdict: Verdict) -> str:
+    """Explain the violations that the verdict ignores. Return "" if there are none."""
+    names = _tolerated(verdict)
+    if not names:
+        return ""
+    return (
+        f"Violations of {_listed(names)} do not affect the verdict. "
+        "They are expected when a store does not offer the guarantee."
+    )
+
+
+def _listed(names: Sequence[str]) -> str:
+    """Join one or more names: `a, b and c`."""
+    return f"{', '.join(names[:-1])} and {names[-1]}" if len(names) > 1 else names[0]
+
+
+def _tolerated(verdict: Verdict) -> list[Guarantee]:
+    """Return the guarantees that were violated but not required."""
+    return [
+        finding.guarantee
+        for finding in verdict.findings
+        if finding.result is Result.INVALID and finding.guarantee not in verdict.promised
+    ]
 
 
 def hits_of(faults: Sequence[Fault]) -> dict[str, int]:
@@ -156,21 +191,23 @@ def conclude(
 def _conclusion(history: History, findings: Sequence[Finding]) -> tuple[Result, str]:
     broken = [finding for finding in findings if finding.result is Result.INVALID]
     if broken:
-        return Result.INVALID, f"{broken[0].guarantee}: {broken[0].violations[0].what}"
+        return Result.INVALID, f"{broken[0].guarantee} was violated: {broken[0].violations[0].what}"
     if not history.operations:
-        return Result.UNKNOWN, "The history has no operation."
+        return Result.UNKNOWN, "The history contains no operations."
     if all(one.final or one.outcome is not Outcome.OK for one in history.operations):
         return Result.UNKNOWN, "No operation was acknowledged."
     missed = [kind for kind, hits in hits_of(history.faults).items() if not hits]
     if missed:
         errors = [fault.error for fault in history.faults if fault.kind in missed and fault.error]
-        reason = f"; {errors[0]}" if errors else "."
-        return Result.UNKNOWN, f"A fault hit nothing: {', '.join(missed)}{reason}"
+        reason = f": {errors[0].rstrip('.')}" if errors else ""
+        return Result.UNKNOWN, f"The injected {_listed(missed)} faults had no effect{reason}."
     gave_up = [finding for finding in findings if finding.gave_up]
     if gave_up:
-        return Result.UNKNOWN, f"{gave_up[0].guarantee} is undecided: {gave_up[0].gave_up}."
+        first = gave_up[0]
+        return Result.UNKNOWN, f"The {first.guarantee} check is inconclusive: {first.gave_up}."
     unseen = [str(finding.guarantee) for finding in findings if not finding.looked_at]
     if unseen or not findings:
-        return Result.UNKNOWN, f"Nothing in the history shows {', '.join(unseen) or 'anything'}."
+        untested = ", ".join(unseen) or "a required guarantee"
+        return Result.UNKNOWN, f"The history contains no operations that test {untested}."
     held = ", ".join(str(finding.guarantee) for finding in findings)
-    return Result.VALID, f"All promises held: {held}."
+    return Result.VALID, f"All required guarantees held: {held}."

@@ -40,8 +40,8 @@ from kvctl.experiments.check.run.fault_schedule import FAULT_WORDS, fault_kinds
 from kvctl.experiments.check.run.plan import USUAL_NODES, Plan
 from kvctl.experiments.check.run.trial import Moment
 from kvctl.experiments.check.run.workloads import WORKLOADS, workload_named
-from kvctl.experiments.check.verdict import summary_lines
-from kvctl.output.terminal.output import Columns, Table
+from kvctl.experiments.check.verdict import result_labels, summary_lines, tolerated_note
+from kvctl.output.terminal.output import Columns, OutputFormat, Table
 from kvctl.output.terminal.progress import Progress
 from kvctl_node.errors import InvalidRequestError
 
@@ -63,21 +63,35 @@ class NewRun(Struct, frozen=True):
     faults: Annotated[
         Names,
         "LIST",
-        "kill, pause, restart, partition, link, clock, disk, topology; or none "
-        "(default: kill,partition; with -c or --target none).",
+        "Faults to inject: kill, pause, restart, partition, link, clock, disk, topology, or none "
+        "(default: kill,partition, or none with -c or --target).",
         among(FAULT_WORDS),
     ] = ()
-    nodes: Annotated[int, "-n", "--nodes", "Nodes of the cluster.", Between(1, 64)] = USUAL_NODES
-    mode: Annotated[Mode | None, "Who may count toward R and W."] = None
+    nodes: Annotated[
+        int, "-n", "--nodes", "Number of nodes in the temporary cluster.", Between(1, 64)
+    ] = USUAL_NODES
+    mode: Annotated[
+        Mode | None,
+        "Quorum mode. sloppy: fallback nodes count toward R and W. strict: only primary replicas "
+        "do.",
+    ] = None
     r: ReadQuorum = None
     w: WriteQuorum = None
-    clients: Annotated[int, "C", "Clients that work at the same time.", Between(1, 256)] = 8
-    rate_hz: Annotated[float, "--rate", "HZ", "Operations a second, at most.", Between(0)] = 0.0
-    own_keys: Annotated[bool, "Each client has a key of its own, which no other uses."] = False
-    seconds: Annotated[Seconds, "--time", "How long clients work."] = Seconds(60)
-    seed: Annotated[int | None, "S", "Fixes the workload and the faults."] = None
+    clients: Annotated[int, "C", "Number of concurrent clients.", Between(1, 256)] = 8
+    rate_hz: Annotated[
+        float, "--rate", "HZ", "Maximum operations per second across all clients.", Between(0)
+    ] = 0.0
+    own_keys: Annotated[bool, "Give each client its own key, so that no two clients share one."] = (
+        False
+    )
+    seconds: Annotated[Seconds, "--time", "Duration of the workload."] = Seconds(60)
+    seed: Annotated[int | None, "S", "Random seed for the workload and the fault schedule."] = None
     target: Target = ""
-    level: Annotated[Level | None, "With --target, for -r and -w: where a quorum is."] = None
+    level: Annotated[
+        Level | None,
+        "Consistency level for a Cassandra --target, instead of -r and -w. local: LOCAL_QUORUM. "
+        "quorum: QUORUM. each: EACH_QUORUM.",
+    ] = None
 
 
 @command("check", goes_on=True)
@@ -86,49 +100,61 @@ def check(
     workload: Annotated[
         str | None,
         "[WORKLOAD]",
-        "register, recreate, siblings, set, cart, counter or append (default: register).",
+        "Workload to run: register, recreate, siblings, set, cart, counter or append "
+        "(default: register).",
         among(WORKLOADS),
     ] = None,
     *,
     new: NewRun,
     demand: Annotated[
-        Names, "LIST", "What must hold (default: all that is promised).", among(GUARANTEES)
+        Names,
+        "LIST",
+        "Guarantees required for a valid verdict (default: all that the store offers).",
+        among(GUARANTEES),
     ] = (),
-    out: Annotated[Path | None, "DIR", "Keep the history, the verdict and a report there."] = None,
-    edn: Annotated[bool, "Write the history for Jepsen's tools, too."] = False,
-    replay: Annotated[Path | None, "DIR", "Run the check of that directory again."] = None,
-    analyse: Annotated[Path | None, "DIR", "Judge the history of that directory anew."] = None,
-    import_: Annotated[Path | None, "Judge a history: JSON Lines, or .edn."] = None,
+    out: Annotated[
+        Path | None, "DIR", "Directory for the history, verdict and HTML report."
+    ] = None,
+    edn: Annotated[bool, "Also write the history as EDN for Jepsen's tools."] = False,
+    replay: Annotated[
+        Path | None, "DIR", "Repeat the run saved in DIR with the same seed and options."
+    ] = None,
+    analyse: Annotated[
+        Path | None, "DIR", "Recheck the history saved in DIR without running a workload."
+    ] = None,
+    import_: Annotated[
+        Path | None, "History file to check, in JSON Lines or EDN (.edn) format."
+    ] = None,
 ) -> ExitCode:
     """Test a store's consistency guarantees under injected faults.
 
-    Clients work and things break, on a cluster of its own, removed at the end, unless -c names one.
-    Every operation is written down and judged by what the store promises. Exits with 0 if all
-    promises held, 1 if one was broken, and 7 if the run could not show it. Ctrl-c ends the load and
-    still gives the verdict.
+    Runs concurrent clients while injecting faults, records every operation, and checks the history
+    against the guarantees that the store offers. The test runs on a temporary cluster unless you
+    pass -c or --target. The exit code is 0 if all required guarantees held, 1 if one was violated,
+    and 7 if the run was inconclusive. Press Ctrl-C to stop the workload early and get a verdict.
 
     Examples:
-      kvctl check                                        puts and gets, kills and partitions
+      kvctl check                                        inject node kills and network partitions
       kvctl check set --faults kill,pause,link --time 5m --out run1
-      kvctl check register --mode strict --faults none   reads must be recent
-      kvctl check --target etcd://localhost:2379         another store, by the same means
+      kvctl check register --mode strict --faults none   check for stale reads
+      kvctl check --target etcd://localhost:2379         run the same test against etcd
       kvctl check --target cassandra://localhost -r 1 -w 1
-      kvctl check --replay run1                          the same seed again
-      kvctl check --analyse run1                         judge its history anew
-      kvctl check append --import history.edn --out it   judge one of Jepsen's
+      kvctl check --replay run1                          repeat a run with the same seed
+      kvctl check --analyse run1                         recheck a saved history
+      kvctl check append --import history.edn --out r2   check a Jepsen history
     """
     refuse_together(replay=replay, analyse=analyse, import_=import_)
     if edn and out is None and analyse is None:
-        raise InvalidRequestError("--edn needs --out DIR, the directory it writes to.")
+        raise InvalidRequestError("--edn requires --out DIR")
     if out is not None:
-        refuse_file(out, "name a new directory; it is made.")
+        refuse_file(out, "pass a directory to --out; kvctl creates it if necessary")
     for recorded in filter(None, (replay, analyse)):
-        refuse_file(recorded, "name a directory that kvctl check --out made.")
+        refuse_file(recorded, "pass a directory created by `kvctl check --out`")
     if any((replay, analyse, import_)) and (new != NewRun() or (replay and (workload or demand))):
         raise InvalidRequestError(
-            "a recorded run has its own workload, faults and figures.",
-            hint="leave these options out, or start another run without --replay, --analyse "
-            "and --import.",
+            "cannot change the workload, faults or other settings of a recorded run",
+            hint="remove the extra options, or start a new run without --replay, --analyse "
+            "or --import",
         )
     if analyse is not None or import_ is not None:
         return _judge_recorded(run, analyse, import_, workload, demand, out, edn=edn)
@@ -140,17 +166,17 @@ def _planned(run: Invocation, new: NewRun, workload: str | None, demand: tuple[s
     """Raises `InvalidRequestError` if the options contradict each other."""
     cluster, target = run.options.cluster, new.target
     if cluster is not None and target:
-        raise InvalidRequestError("-c and --target exclude each other.")
+        raise InvalidRequestError("-c and --target cannot be used together")
     has_own = cluster is None and not target
     if not has_own and (new.nodes, new.mode) != (USUAL_NODES, None):
-        raise InvalidRequestError("--nodes and --mode are for a cluster of its own.")
+        raise InvalidRequestError("--nodes and --mode cannot be used with -c or --target")
     if cluster is not None and (new.r, new.w) != (None, None):
         raise InvalidRequestError(
-            "-r and -w are for a cluster of its own, and for --target.",
-            hint="`kvctl config set r=2` and the like change a running one.",
+            "-r and -w cannot be used with -c",
+            hint="to change the quorums of a running cluster, use `kvctl config set r=2`",
         )
     if not target and new.level is not None:
-        raise InvalidRequestError("--level is for --target.")
+        raise InvalidRequestError("--level requires --target")
     chosen = {
         "workload": workload or DEFAULT_WORKLOAD,
         "seed": SystemRandom().getrandbits(32) if new.seed is None else new.seed,
@@ -160,14 +186,14 @@ def _planned(run: Invocation, new: NewRun, workload: str | None, demand: tuple[s
 
 
 def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCode:
-    run.out.note(f"{plan}.")
+    run.out.note(str(plan))
     progress = Progress("check", total=plan.seconds, wanted=not run.out.quiet)
 
     def on_moment(moment: Moment, count_violations: Callable[[], int]) -> None:
         if progress.is_due(COUNT_EVERY_S):
             progress.show(
                 f"{moment.phase}, {moment.left_s:.0f} s left | {moment.operations:,} operations | "
-                f"faults now: {', '.join(moment.faults) or 'none'}; hits: {moment.hits:,} | "
+                f"active faults: {', '.join(moment.faults) or 'none'}; hits: {moment.hits:,} | "
                 f"violations: {count_violations()}",
                 plan.seconds - moment.left_s,
             )
@@ -256,7 +282,7 @@ def _judge_recorded(
     else:
         assert file is not None
         workload = workload or DEFAULT_WORKLOAD
-        title = f"{workload}, from {file.name}"
+        title = f"{workload} workload, imported from {file.name}"
         demanded = f" --demand {','.join(demand)}" if demand else ""
         commands = [f"kvctl check {workload} --import {quote(str(file))}{demanded}"]
     history = History.read(file)
@@ -276,19 +302,23 @@ def _judge_recorded(
 def tell_verdict(run: Invocation, verdict: Verdict, demand: Sequence[str]) -> ExitCode:
     """Print it; returns the exit code that says the same."""
     document = verdict.to_json()
+    is_table = run.out.format is OutputFormat.TABLE
+    labels = result_labels(verdict)
     columns: Columns = {
         "GUARANTEE": itemgetter("name"),
-        "PROMISED": lambda one: "yes" if one["promised"] else "no",
-        "RESULT": itemgetter("result"),
-        ">LOOKED AT": lambda one: f"{one['looked_at']:,}",
+        "REQUIRED": lambda one: "yes" if one["promised"] else "no",
+        "RESULT": lambda one: labels[one["name"]] if is_table else one["result"],
+        ">CHECKED": lambda one: f"{one['looked_at']:,}",
         ">VIOLATIONS": lambda one: f"{one['violations']:,}",
     }
     run.out.result(document, Table.of(document["guarantees"], columns))
+    if note := tolerated_note(verdict):
+        run.out.told(f"note: {note}")
     for line in summary_lines(verdict):
         run.out.note(line)
     for name in demand:
         if name not in verdict.promised:
-            run.out.warn(f"{name} was not checked: it does not apply to this workload.")
+            run.out.warn(f"{name} was not checked: it does not apply to this workload")
     return CODES[verdict.result]
 
 
@@ -302,8 +332,9 @@ def keep_files(
 ) -> None:
     """Write what belongs beside a history."""
     if directory.keep_verdict(history, verdict, title=title, commands=commands):
-        run.out.note(f"the report is {directory.report_path}.")
+        run.out.note(f"wrote the report to {directory.report_path}")
     else:
         run.out.note(
-            f"the history is in {directory.path}; pip install jinja2 matplotlib adds a report."
+            f"saved the history in {directory.path}; "
+            "run `pip install jinja2 matplotlib` to enable HTML reports"
         )

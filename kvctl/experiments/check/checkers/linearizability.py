@@ -151,13 +151,14 @@ def check_linearizability(accounts: Iterable[KeyAccount], budget: Budget) -> Fin
         try:
             fits = is_linearizable(account.model, operations, budget)
         except BudgetSpentError:
-            finding.gave_up = "the search for an order of the operations used up its budget"
+            finding.gave_up = "the search for a valid order of operations reached its state limit"
             break
         finding.looked_at += sum(map(account.model.is_answered, operations))
         if not fits:
             shown = smallest(account.model, operations)
             steps = "; ".join(str(one) for one in shown)
-            finding.add(account.key, f"no order of these fits one copy: {steps}.", *shown)
+            what = f"these operations cannot be linearized: {steps}."
+            finding.add(account.key, what, *shown)
     return finding
 
 

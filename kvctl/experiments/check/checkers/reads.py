@@ -29,12 +29,12 @@ def check_refusals(accounts: Iterable[KeyAccount]) -> Finding:
                 continue
             refused, written = account.refused.get(name), account.by_name.get(name)
             if refused is not None:
-                what = f"{refused} was refused, and {name} was read."
+                what = f"{_told(read, name)} although {refused.described} was rejected."
                 finding.add(account.key, what, refused, read)
             elif written is None:
-                finding.add(account.key, f"{name} was read and never written.", read)
+                finding.add(account.key, f"{_told(read, name)}, which was never written.", read)
             elif read.precedes(written.operation):
-                what = f"{name} was read before it was written."
+                what = f"{_told(read, name)} before that value was written."
                 finding.add(account.key, what, read, written.operation)
     return finding
 
@@ -45,7 +45,7 @@ def check_recency(accounts: Iterable[KeyAccount]) -> Finding:
     for account, read in _every_read(accounts, finding):
         missed = next(account.missing(read), None)
         if missed is not None:
-            what = f"{_told(read)} after {missed.operation} was acknowledged."
+            what = f"{_told(read)} after {missed.operation.described} was acknowledged."
             finding.add(account.key, what, missed.operation, read)
     return finding
 
@@ -57,12 +57,12 @@ def check_siblings(accounts: Iterable[KeyAccount]) -> Finding:
         shown = Counter(account.model.shown(read))
         for name, times in shown.items():
             if times > 1 and name is not None:
-                what = f"{_told(read, name)} {times} times beside itself."
+                what = f"{_told(read, name)} as {times} duplicate siblings."
                 finding.add(account.key, what, read)
             change = account.by_name.get(name)
             if change is not None:
                 for ended in account.surely_ended(change) & shown.keys():
-                    what = f"{_told(read, ended)} beside {name}, which superseded it."
+                    what = f"{_told(read, ended)} as a sibling of {name}, which superseded it."
                     finding.add(account.key, what, change.operation, read)
     return finding
 
@@ -103,7 +103,10 @@ def check_durability(accounts: Iterable[KeyAccount]) -> Finding:
                 lost = change.operation
                 if lost.invoked not in told:
                     told.add(lost.invoked)
-                    what = f"{lost} was acknowledged and is lost: {read.shown} is left."
+                    what = (
+                        f"{lost.described} was acknowledged and then lost; the final read "
+                        f"returned {read.shown}."
+                    )
                     finding.add(account.key, what, lost, read)
     return finding
 
@@ -122,7 +125,9 @@ def check_deletes(accounts: Iterable[KeyAccount]) -> Finding:
                 continue
             for name in account.surely_ended(change) & shown.keys():
                 written = account.by_name.get(name)
-                what = f"{change.operation} had superseded {name}, and it is back."
+                what = (
+                    f"the value {name} reappeared after {change.operation.described} superseded it."
+                )
                 about = [] if written is None else [written.operation]
                 finding.add(account.key, what, *about, change.operation, shown[name])
     return finding
@@ -136,13 +141,14 @@ def check_convergence(history: History, accounts: Iterable[KeyAccount]) -> Findi
     finding = Finding(Guarantee.CONVERGENCE)
     for line in history.lines:
         note = fault_note(line) if line.f == SETTLE else None
-        why = line.error or "the replicas still differ"
+        why = (line.error or "the replicas still differ").rstrip(".")
         if note is not None and note.disturbed:
-            finding.gave_up = why.rstrip(".")
+            finding.gave_up = why
         elif note is not None:
             finding.looked_at += 1
             if not note.settled:
-                finding.add(None, f"{note.seconds:g} s after the last fault, {why}")
+                what = f"the store had not converged {note.seconds:g} s after the last fault"
+                finding.add(None, f"{what} ({why}).")
     for account in accounts:
         finals = account.final_reads
         finding.looked_at += len(finals)
@@ -150,8 +156,8 @@ def check_convergence(history: History, accounts: Iterable[KeyAccount]) -> Findi
             one, other = account.model.shown(finals[0]), account.model.shown(read)
             if set(one) != set(other):
                 what = (
-                    f"{finals[0].node or 'one read'} has {text_of(one)}, and "
-                    f"{read.node or 'another'} has {text_of(other)}."
+                    f"the final reads disagree; {finals[0].node or 'one'} returned {text_of(one)}, "
+                    f"but {read.node or 'another'} returned {text_of(other)}."
                 )
                 finding.add(account.key, what, finals[0], read)
     return finding
@@ -191,7 +197,8 @@ def check_sessions(accounts: Iterable[KeyAccount]) -> list[Finding]:
             missed = (change.operation for change in account.missing(one))
             own = next((write for write in missed if write.process == one.process), None)
             if own is not None:
-                own_writes.add(account.key, f"{_told(one)} after its own {own}.", own, one)
+                what = f"{_told(one)} after its own {own.action} was acknowledged."
+                own_writes.add(account.key, what, own, one)
             following.looked_at += 1
             _check_following(following, account, one, read_before)
             if before is not None:
@@ -207,7 +214,10 @@ def _check_following(
         before = None if name is None else read_before.get(name)
         missing = None if before is None else _unaccounted(account, read, before)
         if before is not None and missing is not None:
-            what = f"{_told(read)}, and not {text_of(missing)}, read before {name} was written."
+            what = (
+                f"{_told(read)} but not {text_of(missing)}, which the writer of {name} had "
+                "already read."
+            )
             finding.add(account.key, what, before, account.by_name[name].operation, read)
             return
 
@@ -219,10 +229,10 @@ def _check_order(
     shown = account.model.shown(read)
     missing = _unaccounted(account, read, before)
     if gone.intersection(shown) and not account.model.may_return:
-        what = f"{_told(read)} again, which was gone when it read the key before."
+        what = f"{_told(read)}, which includes a value that had disappeared in an earlier read."
         finding.add(account.key, what, before, read)
     elif missing is not None:
-        what = f"{_told(read)} after it had read {text_of(missing)}."
+        what = f"{_told(read)} after it had already read {text_of(missing)}."
         finding.add(account.key, what, before, read)
     gone.update(account.model.shown(before))
     gone.difference_update(shown, {None})

@@ -51,11 +51,16 @@ def check_totals(accounts: Iterable[KeyAccount]) -> list[Finding]:
             for finding in (stale, lost) if read.final and account.was_changed else (stale,):
                 finding.looked_at += 1
                 if total < least:
-                    what = f"{least} was acknowledged, and process {read.process} read {total}."
+                    what = (
+                        f"process {read.process} read {total} after increments totaling {least} "
+                        "were acknowledged."
+                    )
                     finding.add(account.key, what, read)
             excess.looked_at += 1
             if total > most:
-                what = f"at most {most} was added, and process {read.process} read {total}."
+                what = (
+                    f"process {read.process} read {total}, but the increments total at most {most}."
+                )
                 excess.add(account.key, what, read)
         _check_order(back, account.key, account.reads)
     return [lost, excess, stale, back]
@@ -68,6 +73,9 @@ def _check_order(finding: Finding, key: str | None, reads: Sequence[Operation]) 
         if before is not None:
             finding.looked_at += 1
             if (read.value or 0) < (before.value or 0):
-                what = f"process {read.process} read {read.value or 0} after {before.value}."
+                what = (
+                    f"process {read.process} read {read.value or 0} after it had already read "
+                    f"{before.value}."
+                )
                 finding.add(key, what, before, read)
         last[read.process] = read

@@ -39,7 +39,7 @@ def check_serializability(history: History, accounts: Sequence[KeyAccount]) -> F
     """Transactions for which there is no order: on one list by itself, or else in a circle."""
     finding = Finding(Guarantee.SERIALIZABILITY)
     if not all(map(_shows_order, accounts)):
-        finding.gave_up = "only lists of distinct elements show an order of transactions"
+        finding.gave_up = "transaction order can be inferred only from lists of distinct elements"
         accounts = list(filter(_shows_order, accounts))  # these can still show that there is none
     if not accounts:
         return finding
@@ -53,16 +53,17 @@ def check_serializability(history: History, accounts: Sequence[KeyAccount]) -> F
         if misfits := _without_order(account, appends) or _against_own_steps(account, appends):
             numbers = dict.fromkeys(map(_transaction, misfits))
             told = " and ".join(_shown(steps[number]) for number in numbers)
-            finding.add(account.key, f"no order explains {account.key} in {told}.", *misfits)
+            what = f"no serial order explains the contents of key {account.key} in {told}."
+            finding.add(account.key, what, *misfits)
     if finding.violations:
         return finding
     # A transaction without an answer was done as a whole if one of its elements was read.
     done.update(_transaction(one) for appends in lists.values() for one in appends)
     circle = [one for one in shortest_circle(_order(lists, done)) if one < _LATER]
     if circle:
-        told = " before ".join(_shown(steps[number]) for number in circle)
+        told = " -> ".join(_shown(steps[number]) for number in circle)
         shown = [one for number in circle for one in steps[number]]
-        finding.add(shown[0].key, f"no order fits these: {told} before the first again.", *shown)
+        finding.add(shown[0].key, f"these transactions form a dependency cycle: {told}.", *shown)
     return finding
 
 

@@ -66,7 +66,7 @@ def _tokens(text: str) -> Iterator[tuple[str, str]]:
         match = _TOKEN.match(text, position)
         if match is None:
             line = text.count("\n", 0, position) + 1
-            raise EdnError(f"line {line} has {text[position : position + 20]!r}")
+            raise EdnError(f"unexpected {text[position : position + 20]!r} on line {line}")
         position = match.end()
         if match.lastgroup and match.lastgroup != "tag":
             yield match.lastgroup, match.group()
@@ -87,14 +87,15 @@ def _forms(tokens: Iterator[tuple[str, str]], closing: str) -> Iterator[Any]:
         else:
             yield form
     if closing or to_discard:
-        raise EdnError(f"it ends before {closing or 'what a #_ leaves out'}")
+        expected = repr(closing) if closing else "a form after #_"
+        raise EdnError(f"unexpected end of file, expected {expected}")
 
 
 def _form(kind: str, token: str, tokens: Iterator[tuple[str, str]]) -> Any:
     if kind == "open":
         return _collection(token, list(_forms(tokens, _CLOSES[token])))
     if kind == "close":
-        raise EdnError(f"a {token!r} closes nothing")
+        raise EdnError(f"unmatched {token!r}")
     if kind == "string":
         # Half of a surrogate pair is not a character, and could not be encoded again.
         return json.loads(token, strict=False).encode("utf-8", "backslashreplace").decode()

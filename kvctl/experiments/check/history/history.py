@@ -26,8 +26,8 @@ from kvctl.output.text.json_texts import json_texts
 from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
 
 _HINT = (
-    'a line is {"process": 0, "type": "invoke", "f": "write", "key": "k1", "value": "1"}, and a '
-    "later one says how it ended: ok, fail or info."
+    'record each operation as {"process": 0, "type": "invoke", "f": "write", "key": "k1", '
+    '"value": "1"}, followed by a line of type ok, fail or info'
 )
 
 
@@ -49,9 +49,9 @@ class History:
         try:
             content = plain_text(Path(path).read_bytes())
         except OSError as error:
-            raise HistoryError([f"cannot read {path}: {error.strerror}."]) from error
+            raise HistoryError([f"cannot read {path}: {error.strerror}"]) from error
         except UNREADABLE as error:
-            raise HistoryError([f"{path} is no history: {error}."]) from error
+            raise HistoryError([f"{path} is not a valid history: {error}"]) from error
         if Path(path).suffix.lower() == ".edn":
             return cls(lines_from_edn(content.decode("utf-8", "replace")))
         return cls(lines_from_json(content))
@@ -106,7 +106,7 @@ def lines_from_json(content: bytes) -> list[HistoryLine]:
                 lines.append(line_of(msgspec.json.decode(text), len(lines)))
         except UNREADABLE as error:
             reason = why_unreadable(error, text)
-            problems.append(f"Line {number} is not a line of a history: {reason}.")
+            problems.append(f"line {number} is not a valid history entry: {reason}")
     was_cut_off = bool(lines) and not content.endswith(b"\n") and _is_cut_off(last)
     if len(problems) > was_cut_off:
         raise HistoryError(problems, hint=_HINT)
@@ -130,7 +130,7 @@ def _paired(lines: Iterable[HistoryLine]) -> tuple[Operation, ...]:
     above: HistoryLine | None = None
     for number, line in enumerate(lines, start=1):
         if problem := problem_of(line, above, under_way.get(line.process)):
-            problems.append(f"Line {number} {problem}.")
+            problems.append(f"line {number} {problem}")
         above = line
         if line.process == NEMESIS:
             continue

@@ -56,7 +56,7 @@ def lines_to_edn(lines: Iterable[HistoryLine]) -> Iterator[str]:
             value = [line.key, value]
         if line.siblings is not None and line.value is None:
             # Jepsen has none, and would take it for a read of a key that was never written.
-            kind, error = LineType.FAIL, f"it returned {len(line.siblings)} siblings"
+            kind, error = LineType.FAIL, f"the read returned {len(line.siblings)} siblings"
         document = {
             "index": line.index,
             "type": Keyword(kind),
@@ -107,7 +107,7 @@ def lines_from_edn(text: str) -> list[HistoryLine]:
     try:
         forms = list(read_edn(text))
     except (EdnError, ValueError, RecursionError) as error:
-        raise HistoryError([f"The file is not EDN: {error}."]) from error
+        raise HistoryError([f"the file is not valid EDN: {error}"]) from error
     if len(forms) == 1 and isinstance(forms[0], list):
         forms = forms[0]
     has_keys = _values_have_keys([form for form in forms if isinstance(form, dict)])
@@ -121,7 +121,7 @@ def lines_from_edn(text: str) -> list[HistoryLine]:
                 latest = max(line.time, lines[-1].time) if lines else line.time
                 lines.append(msgspec.structs.replace(line, time=latest))
         except (msgspec.ValidationError, ValueError) as error:
-            problems.append(f"Entry {number} is not a line of a history: {error}.")
+            problems.append(f"entry {number} is not a valid history entry: {error}")
     if problems:
         raise HistoryError(problems)
     if len(lines) != len(forms):  # a line for each step
@@ -152,12 +152,12 @@ def _lines(
     `begun`: process → where its transaction began, and its steps. Raises `ValueError`.
     """
     if not isinstance(form, dict):
-        raise ValueError("it is not a map")
+        raise ValueError("expected a map")
     if form.get("process") != NEMESIS and _is_transaction(form):
         form = {"process": 0, "f": "txn", **form}
     for name in ("process", "type", "f"):
         if not isinstance(form.get(name), str | int):
-            raise ValueError(f"its :{name} is {write_edn(form.get(name))}")
+            raise ValueError(f"invalid :{name} {write_edn(form.get(name))}")
     process, f, value = form["process"], form["f"], form.get("value")
     transaction = number
     if process == NEMESIS or f != "txn":
@@ -170,7 +170,7 @@ def _lines(
         # What was refused or has no answer ends as it began, whatever is written there.
         steps = _steps_of(value) if form["type"] == "ok" else known
         if [step[:2] for step in steps] != [step[:2] for step in known]:
-            raise ValueError("it ends another transaction than its process began")
+            raise ValueError("the completed transaction differs from the one the process invoked")
     fields = {name: form[name] for name in ("index", "type", "time") if name in form}
     fields["error"] = None if form.get("error") is None else str(form["error"])
     if len(steps) > 1:
@@ -193,5 +193,7 @@ def _steps_of(value: Any) -> list[Step]:
     if not isinstance(value, list) or not all(
         isinstance(one, list) and len(one) == 3 and isinstance(one[0], str) for one in value
     ):
-        raise ValueError("a transaction is a vector of steps, such as [:append 5 1] or [:r 5 nil]")
+        raise ValueError(
+            "expected a vector of transaction steps, such as [:append 5 1] or [:r 5 nil]"
+        )
     return [(_OURS.get(f, f), key, content) for f, key, content in value]

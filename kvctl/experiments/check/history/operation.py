@@ -22,6 +22,8 @@ NEMESIS = "nemesis"
 """The process that injects faults."""
 SHOWN_MAX = 8
 """Maximum elements of a list that are shown."""
+_NOUNS = {"add": "addition", "remove": "removal", "cas": "compare-and-set"}
+"""Operations whose name is not a noun."""
 
 
 class LineType(StrEnum):
@@ -45,34 +47,34 @@ class HistoryLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """One line of `history.jsonl`. The first seven fields are always present."""
 
     index: int
-    """Position in the history, from 0. An operation that ended before another began has the lower
-    index."""
+    """Zero-based position in the history. An operation that completed before another was invoked
+    has the lower index."""
     process: int | str
-    """A client with one operation at a time, or `nemesis`."""
+    """The client process, which runs one operation at a time, or `nemesis` for faults."""
     type: LineType
     f: str
-    """The operation: read, write, delete, cas, add, remove, append."""
+    """The operation: read, write, delete, cas, add, remove or append."""
     key: str | None
-    """The key; null for faults, and in a history of a single key."""
+    """The key. Null for faults and in single-key histories."""
     value: Any
-    """The value written; in the `ok` of a read, the value read; null: no value."""
+    """The value written or, on the `ok` line of a read, the value returned. Null means no value."""
     time: int
-    """Nanoseconds since the run began; never decreasing."""
+    """Nanoseconds since the start of the run. Must not decrease from one line to the next."""
     siblings: tuple[Any, ...] | None = None
-    """All values, if a read returned several; null among them is a delete."""
+    """All values, if a read returned several. A null element is a tombstone."""
     saw: tuple[Any, ...] | None = None
-    """The values a write superseded, as its client had read them. Null among them is for deletes,
-    and [] for a write that superseded nothing. Without the field it superseded what was there."""
+    """The values that the client had read and this write supersedes. A null element is a tombstone,
+    and [] is a blind write. If the field is absent, the write replaced the current value."""
     node: str | None = None
-    """The server that was asked, if that is known."""
+    """The node that coordinated the request, if known."""
     replicas: tuple[str, ...] | None = None
-    """The servers that had answered that server: they stored the write, or returned their copy."""
+    """The replicas that acknowledged the write or responded to the read."""
     final: bool = False
-    """A read after all faults were over and the store had settled."""
+    """True for a final read, made after all faults ended and the store converged."""
     error: str | None = None
-    """Why it did not end with `ok`."""
+    """The error message, if the operation did not complete with `ok`."""
     transaction: int | None = None
-    """The transaction that it was a step of, if that had several: where it began."""
+    """For a step of a multi-step transaction, the position at which the transaction began."""
 
 
 def line_of(fields: Any, place: int) -> HistoryLine:
@@ -82,7 +84,7 @@ def line_of(fields: Any, place: int) -> HistoryLine:
     tools number and time nothing. Raises `msgspec.ValidationError`.
     """
     if not isinstance(fields, dict):
-        raise msgspec.ValidationError("it has no fields")
+        raise msgspec.ValidationError("expected an object")
     given = {name: value for name, value in fields.items() if value is not None}
     key = _whole(given.get("key"))
     known = {
@@ -127,6 +129,16 @@ class Operation(msgspec.Struct, frozen=True):
     def shown(self) -> str:
         """The value written or read, as text for people."""
         return text_of(self.siblings if self.siblings is not None else self.value)
+
+    @property
+    def action(self) -> str:
+        """The operation as a noun phrase: `write of 3.7`."""
+        return self.f if self.f == "delete" else f"{_NOUNS.get(self.f, self.f)} of {self.shown}"
+
+    @property
+    def described(self) -> str:
+        """The operation and its process as a noun phrase: `the write of 3.7 by process 3`."""
+        return f"the {self.action} by process {self.process}"
 
     def __str__(self) -> str:
         """`process 3 write 3.7 (ok)`, for people."""

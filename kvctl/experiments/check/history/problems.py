@@ -22,7 +22,7 @@ class HistoryError(KvctlError):
     def __init__(self, problems: Sequence[str], hint: str = "") -> None:
         self.problems = tuple(problems)
         more = len(problems) - SHOWN_MAX
-        told = " ".join(problems[:SHOWN_MAX]) + (f" And {more} more." if more > 0 else "")
+        told = "; ".join(problems[:SHOWN_MAX]) + (f"; and {more} more" if more > 0 else "")
         super().__init__(told, hint=hint)
 
 
@@ -36,27 +36,27 @@ def problem_of(line: HistoryLine, above: HistoryLine | None, begun: Begun | None
     `begun`: what its process has under way.
     """
     if above is not None and line.index <= above.index:
-        return f"has index {line.index} after {above.index}; they must grow"
+        return f"has index {line.index} after index {above.index}, but indexes must increase"
     if above is not None and line.time < above.time:
-        return f"has time {line.time}, which is before the line above it"
+        return f"has time {line.time}, which is earlier than the previous line"
     if line.type not in _TYPES:
-        return f"has the type {line.type!r}; there are {', '.join(LineType)}"
+        return f"has unknown type {line.type!r} (expected one of {', '.join(LineType)})"
     if line.process == NEMESIS:
         try:
             fault_note(line)
         except msgspec.ValidationError as error:
-            return f"describes a fault in an unknown form: {error}"
+            return f"has an invalid fault description: {error}"
         return ""
     who = f"process {line.process}"
     if begun is None:
         is_first = line.type == LineType.INVOKE
-        return "" if is_first else f"ends a {line.f} that {who} never began"
+        return "" if is_first else f"completes an operation ({line.f}) that {who} never invoked"
     number, known = begun
     if line.type == LineType.INVOKE:
-        return f"lets {who} begin a {line.f} while its {known.f} of line {number} is under way"
+        return f"invokes {line.f} while {who} still has its {known.f} from line {number} in flight"
     if (line.f, line.key) != (known.f, known.key):
         return (
-            f"ends {line.f} of {line.key}, but {who} began {known.f} of {known.key} in line "
-            f"{number}"
+            f"completes {line.f} on key {line.key}, but {who} invoked {known.f} on key {known.key} "
+            f"at line {number}"
         )
     return ""

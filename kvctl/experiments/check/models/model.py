@@ -58,10 +58,15 @@ class Model(ABC):
     def misfit(self, operation: Operation) -> str:
         """Why this is not an operation of the model, as the end of a sentence; "" if it is one."""
         if operation.f not in self.known:
-            return f"{self.name} has no {operation.f}, only {', '.join(self.known)}"
+            return (
+                f"the {self.name} workload supports only {', '.join(self.known)}, not {operation.f}"
+            )
         was_answered = operation.outcome is Outcome.OK or not self.is_read(operation)
         if was_answered and not self.takes(operation):
-            return f"{self.name} has no {operation.f} of {text_of(operation.value)}"
+            return (
+                f"{text_of(operation.value)} is not a valid {operation.f} value in the "
+                f"{self.name} workload"
+            )
         return ""
 
     def takes(self, operation: Operation) -> bool:

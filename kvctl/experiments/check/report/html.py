@@ -11,7 +11,7 @@ from kvctl.experiments.check.guarantees import GUARANTEES
 from kvctl.experiments.check.history.history import History
 from kvctl.experiments.check.report.plots import plot_run
 from kvctl.experiments.check.report.violation_picture import draw_violation
-from kvctl.experiments.check.verdict import Verdict
+from kvctl.experiments.check.verdict import Verdict, result_labels, tolerated_note
 
 PICTURES_MAX = 12
 
@@ -33,6 +33,8 @@ def html_report(history: History, verdict: Verdict, *, title: str, commands: Seq
         verdict=verdict,
         document=verdict.to_json(),
         sentences=GUARANTEES,
+        results=result_labels(verdict),
+        tolerated_note=tolerated_note(verdict),
         plot=plot_run(history),
         faults=verdict.faults,
         names_servers=any(one.replicas for one in history.operations),

@@ -85,9 +85,9 @@ def plot_run(history: History) -> str:
         stacked=True,
         color=[COLORS[outcome] for outcome in Outcome],
     )
-    throughput.set_ylabel("operations a second")
+    throughput.set_ylabel("operations per second")
     throughput.set_xlim(0, end_s)
-    throughput.set_xlabel("seconds")
+    throughput.set_xlabel("time (s)")
     return svg_of(figure)
 
 
@@ -100,7 +100,7 @@ def _plot_latency(axes: Axes, ended: list[Operation], width_s: float) -> None:
     places_s = [(number + 0.5) * width_s for number in sorted(buckets)]
     for percent, style in ((50, "-"), (99, ":")) if buckets else ():
         heights = [float(numpy.percentile(buckets[number], percent)) for number in sorted(buckets)]
-        axes.plot(places_s, heights, style, color=COLORS["ok"], label=f"p{percent}, ok")
+        axes.plot(places_s, heights, style, color=COLORS["ok"], label=f"p{percent} (ok)")
     for outcome in (Outcome.FAIL, Outcome.INFO):
         some = [one for one in ended if one.outcome is outcome]
         some = some[:: len(some) // DOTS_MAX + 1]
@@ -110,7 +110,7 @@ def _plot_latency(axes: Axes, ended: list[Operation], width_s: float) -> None:
                 list(map(_end_s, some)), heights, ".", color=COLORS[outcome], label=str(outcome)
             )
     axes.set_yscale("log")
-    axes.set_ylabel("latency, ms")
+    axes.set_ylabel("latency (ms)")
     if axes.get_legend_handles_labels()[0]:
         axes.legend(loc="upper left", bbox_to_anchor=(1.0, 1.0), frameon=False)
 

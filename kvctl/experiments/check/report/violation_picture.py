@@ -84,7 +84,7 @@ def draw_violation(history: History, violation: Violation) -> str:
     axes.hlines(nodes, 0, width_ms, colors="#bbbbbb", linewidth=0.8, zorder=0)
     axes.set_ylim(len(rows) - 0.5, -0.9)
     axes.set_xlim(0, width_ms)
-    axes.set_xlabel(f"ms, from {begin_s:.3f} s on")
+    axes.set_xlabel(f"time (ms), starting {begin_s:.3f} s into the run")
     without_frame(axes)
     return svg_of(figure)
 

@@ -113,7 +113,7 @@ def _opened(plan: Plan, cluster: str | None, home: Path | None) -> Iterator[Targ
         own.start_all()
     except (NodeStartError, WaitTimeoutError) as error:
         raise UndecidedError(
-            f"the cluster never came up, so nothing was checked: {error.message}", hint=error.hint
+            f"the cluster failed to start, so nothing was checked: {error.message}", hint=error.hint
         ) from error
     try:
         yield KvctlCluster(own)
@@ -127,7 +127,7 @@ def _recorder(directory: RunDirectory | None) -> Recorder:
     try:
         return Recorder(directory.history_path)
     except OSError as error:
-        raise OutputError(f"cannot write {directory.history_path}: {error.strerror}.") from error
+        raise OutputError(f"cannot write {directory.history_path}: {error.strerror}") from error
 
 
 def _new_directory(plan: Plan) -> RunDirectory:

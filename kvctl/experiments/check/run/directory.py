@@ -58,8 +58,8 @@ class RunDirectory:
         """Create it for a run, or only for a verdict. Raises `ConfigError` if it has a history."""
         if self.history_path.exists():
             raise ConfigError(
-                f"{self.path} already has the history of a run.",
-                hint="choose another directory with --out.",
+                f"{self.path} already contains the history of another run",
+                hint="choose another directory with --out",
             )
         _make_folder(self.path)
         if plan is not None:
@@ -71,14 +71,14 @@ class RunDirectory:
         hint = ""
         if self.history_path.exists():
             path = quote(str(self.history_path))
-            hint = f"kvctl check WORKLOAD --import {path} judges the history alone."
+            hint = f"run `kvctl check WORKLOAD --import {path}` to check the history without a plan"
         try:
             return msgspec.json.decode(self._plan_path.read_bytes(), type=Plan)
         except OSError as error:
-            why = f"cannot read {self._plan_path}: {error.strerror}."
+            why = f"cannot read {self._plan_path}: {error.strerror}"
             raise ConfigError(why, hint=hint) from error
         except msgspec.DecodeError as error:
-            why = f"{self._plan_path} is no plan of a run, or of another version of kvctl."
+            why = f"{self._plan_path} is corrupt or was written by another version of kvctl"
             raise ConfigError(why, hint=hint) from error
 
     def keep_history(self, history: History) -> None:
@@ -94,8 +94,8 @@ class RunDirectory:
             return []
         except (OSError, msgspec.DecodeError) as error:
             raise ConfigError(
-                f"cannot read the verdict in {self.path}: {error}.",
-                hint="--demand says what must hold.",
+                f"cannot read the verdict in {self.path}: {error}",
+                hint="list the required guarantees with --demand",
             ) from error
         return [one.name for one in document.guarantees if one.promised]
 
@@ -131,11 +131,11 @@ def _make_folder(path: Path) -> None:
     try:
         path.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise OutputError(f"cannot make {path}: {error.strerror}.") from error
+        raise OutputError(f"cannot create {path}: {error.strerror}") from error
 
 
 def _write(path: Path, content: bytes) -> None:
     try:
         path.write_bytes(content)
     except OSError as error:
-        raise OutputError(f"cannot write {path}: {error.strerror}.") from error
+        raise OutputError(f"cannot write {path}: {error.strerror}") from error

@@ -71,7 +71,7 @@ def fault_kinds(names: Iterable[str]) -> tuple[FaultKind, ...]:
     for name in given:
         if name not in list(FaultKind):
             raise InvalidRequestError(
-                f"there is no fault {name!r}.", hint=f"there are {', '.join(FaultKind)}, or none."
+                f"unknown fault {name!r}", hint=f"choose from: {', '.join(FaultKind)}, or none"
             )
     return tuple(FaultKind(name) for name in given)
 
@@ -100,11 +100,15 @@ class PlannedFault(NamedTuple):
 
     def __str__(self) -> str:
         """`n1,n2`, and the details of a link, a clock or a disk."""
-        harm = f" loses {self.loss:.0%}" if self.loss else ""
-        harm += f" by {self.offset_ms} ms" if self.offset_ms else ""
-        harm += f" {self.harm}" if self.harm else ""
-        harm += f" delays by {self.delay_ms} ms" if self.delay_ms else ""
-        return ",".join(self.nodes) + harm or "one more server"
+        parts = (
+            f"{self.loss:.0%} loss" if self.loss else "",
+            f"{self.offset_ms:+} ms skew" if self.offset_ms else "",
+            self.harm,
+            f"{self.delay_ms} ms delay" if self.delay_ms else "",
+        )
+        details = ", ".join(filter(None, parts))
+        nodes = ",".join(self.nodes) or "temporary node"
+        return f"{nodes} ({details})" if details else nodes
 
 
 def draw_schedule(

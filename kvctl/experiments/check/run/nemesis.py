@@ -103,7 +103,7 @@ class Nemesis:
         for fault in self._schedule:
             if fault.kind not in self._begun:
                 self._note(fault, "begin")
-                self._note(fault, "end", error="the load was over before it could begin.")
+                self._note(fault, "end", error="the workload ended before the fault was injected")
 
     def _note(
         self, fault: PlannedFault, phase: str, *, hits: int = 0, error: str | None = None

@@ -45,7 +45,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     def __str__(self) -> str:
         """The workload, the seed and the faults, for people."""
-        return f"{self.workload}, seed {self.seed}, faults: {', '.join(self.faults) or 'none'}"
+        return (
+            f"{self.workload} workload, seed {self.seed}, "
+            f"faults: {', '.join(self.faults) or 'none'}"
+        )
 
     @property
     def command(self) -> str:

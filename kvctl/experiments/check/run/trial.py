@@ -84,9 +84,9 @@ class Trial:
                 self._stop.set()
         for one in work:
             one.result()  # raises what ended it early
-        on_look(self._moment("settling", self._plan.settle_s))
+        on_look(self._moment("converging", self._plan.settle_s))
         if self._settle():
-            on_look(self._moment("reading", 0.0))
+            on_look(self._moment("final reads", 0.0))
             self._read_all()
 
     def _work(self, place: int) -> None:
@@ -189,12 +189,12 @@ def _workload_for(plan: Plan, target: Target) -> Workload:
     workload = WORKLOADS[plan.workload]
     if workload.needs_siblings and not target.keeps_siblings:
         raise InvalidRequestError(
-            f"{workload.name} needs a store that keeps siblings, and this one does not."
+            f"the {workload.name} workload requires a store that keeps siblings"
         )
     impossible = [kind for kind in plan.faults if kind not in target.fault_kinds]
     if impossible:
         possible = ", ".join(sorted(target.fault_kinds)) or "none"
         raise InvalidRequestError(
-            f"{impossible[0]} cannot be done to this target.", hint=f"possible: {possible}."
+            f"this target does not support {impossible[0]} faults", hint=f"choose from: {possible}"
         )
     return workload

@@ -91,7 +91,7 @@ class ListWorkload(Workload):
 
     name = "append"
     model = "append"
-    about = "elements are appended to lists"
+    about = "append elements to lists"
     mix: Mapping[str, float] = {"read": 0.5, "append": 0.5}
 
     def carry_out(
@@ -132,7 +132,7 @@ class SetWorkload(ListWorkload):
 
     name = "set"
     model = "set"
-    about = "elements are added to sets"
+    about = "add elements to sets"
     mix: Mapping[str, float] = {"read": 0.5, "add": 0.5}
 
 
@@ -141,7 +141,7 @@ class CartWorkload(SetWorkload):
 
     name = "cart"
     model = "cart"
-    about = "things are put into carts and taken out again"
+    about = "add items to shopping carts and remove them"
     mix: Mapping[str, float] = {"read": 0.4, "add": 0.45, "remove": 0.15}
 
     def choose(self, rng: random.Random, session: Session, key: str) -> Step:
@@ -168,7 +168,7 @@ class CounterWorkload(SetWorkload):
 
     name = "counter"
     model = "counter"
-    about = "numbers are added to counters"
+    about = "increment counters"
 
     def choose(self, rng: random.Random, session: Session, key: str) -> Step:
         step = super().choose(rng, session, key)
@@ -204,7 +204,7 @@ class RegisterWorkload(Workload):
 
     name = "register"
     model = "register"
-    about = "values are written over each other, and read"
+    about = "read and overwrite single values"
     mix: Mapping[str, float] = {"read": 0.5, "write": 0.5}
 
     def carry_out(
@@ -224,7 +224,7 @@ class RecreateWorkload(RegisterWorkload):
     """Keys are deleted and created again and again: a deleted value must not come back."""
 
     name = "recreate"
-    about = "keys are deleted and created again"
+    about = "delete keys and re-create them"
     mix: Mapping[str, float] = {"read": 0.4, "write": 0.3, "delete": 0.3}
 
 
@@ -233,7 +233,7 @@ class SiblingsWorkload(RegisterWorkload):
 
     name = "siblings"
     needs_siblings = True
-    about = "values are written over what was read, or over nothing"
+    about = "write with the causal context of an earlier read, or blindly"
     mix: Mapping[str, float] = {"read": 0.5, "write": 0.45, "delete": 0.05}
 
     def choose(self, rng: random.Random, session: Session, key: str) -> Step:
@@ -268,6 +268,6 @@ def workload_named(name: str) -> Workload:
     """Raises `InvalidRequestError` if there is none."""
     if name not in WORKLOADS:
         raise InvalidRequestError(
-            f"there is no workload {name!r}.", hint=f"there are {', '.join(WORKLOADS)}."
+            f"unknown workload {name!r}", hint=f"choose one of: {', '.join(WORKLOADS)}"
         )
     return WORKLOADS[name]

@@ -81,7 +81,7 @@ class EtcdConnection:
         except msgspec.DecodeError:
             pass  # a proxy between us, for example; its words are told as they are
         raise (RefusedError if is_refusal(code, said) else UnavailableError)(
-            f"{self._server} answered {response.status}: {said}",
+            f"{self._server} returned HTTP {response.status}: {said}",
             hint=LOGIN_HINT if "auth" in said or "user name" in said else "",
         )
 
@@ -126,7 +126,7 @@ class EtcdStore(Store):
         condition = [] if over is None else [_unchanged(name, over.context)]
         done = self.ask("kv/txn", {"compare": condition, "success": [change]}, writes=True)
         if not done.get("succeeded"):
-            raise ChangedError(f"{key} was changed since it was read.")
+            raise ChangedError(f"key {key} has changed since it was read")
 
     def records(self, prefix: str) -> Iterator[Record]:
         for key in self.keys(prefix):
@@ -167,7 +167,7 @@ class EtcdStore(Store):
                     self._connection = EtcdConnection(server, self._url)
                 self._connection.send(path, question)
             except (OSError, HTTPException) as error:
-                reason = f"{server} takes no requests: {error}"
+                reason = f"cannot send a request to {server}: {error}"
                 self._move_on()
                 continue
             try:
@@ -177,7 +177,7 @@ class EtcdStore(Store):
                 raise
             except (OSError, HTTPException, UnavailableError) as error:
                 self._move_on()
-                reason = f"{server} gave no answer: {error!r}."
+                reason = f"the request to {server} failed: {error!r}"
                 raise (IndeterminateError if writes else UnavailableError)(reason) from error
         raise UnavailableError(reason)
 
@@ -207,7 +207,7 @@ class EtcdCluster(LocalServers):
     def missing(self) -> str:
         """Settled: every server answers and has applied the same entries."""
         applied = {self._applied(server) for server in self.nodes}
-        return "the servers have applied different entries" if len(applied) > 1 else ""
+        return "the servers have different Raft applied indexes" if len(applied) > 1 else ""
 
     def _applied(self, server: str) -> int:
         """The number of log entries that a server has applied."""

@@ -84,8 +84,8 @@ class KvctlCluster(Target):
         except WaitTimeoutError as error:
             if others := self._cluster.faults():
                 raise UndecidedError(
-                    f"{others[0].kind} {others[0].id}, which is not of this run, is still there; "
-                    f"{error.message}"
+                    f"fault {others[0].id} ({others[0].kind}) was injected outside this run and is "
+                    f"still active; {error.message}"
                 ) from error
             raise
 
@@ -100,8 +100,9 @@ class KvctlCluster(Target):
         stopped = [one.id for one in self._cluster.status().nodes if one.state == STOPPED]
         if stopped:
             raise UndecidedError(
-                f"every node has to answer in the end, and somebody stopped {', '.join(stopped)}.",
-                hint=f"kvctl start {' '.join(stopped)}, then check again.",
+                f"the final reads require every node, but {', '.join(stopped)} "
+                f"{'is' if len(stopped) == 1 else 'are'} stopped",
+                hint=f"run `kvctl start {' '.join(stopped)}`, then repeat the check",
             )
 
 

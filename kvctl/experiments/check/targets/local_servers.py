@@ -60,7 +60,7 @@ class LocalServers(Target):
                 continue
             if not missing:
                 return
-            failure = WaitTimeoutError(f"after {timeout_s:g} s: {missing}.")
+            failure = WaitTimeoutError(f"timed out after {timeout_s:g} s: {missing}")
         if failure is not None:
             raise failure
 
@@ -102,8 +102,8 @@ def _listening(node: str) -> psutil.Process:
     process = _found(node)
     if process is None:
         raise InvalidRequestError(
-            f"no process of this user and machine listens on {node}.",
-            hint="--faults none leaves the servers alone.",
+            f"no local process owned by you is listening on {node}",
+            hint="use --faults none to run without fault injection",
         )
     return process
 
@@ -113,8 +113,8 @@ def _wait_listening(node: str) -> None:
         if _found(node) is not None:
             return
     raise NodeStartError(
-        f"{node} was started again and does not listen.",
-        hint="start it by hand to see its error message.",
+        f"{node} was restarted but is not accepting connections",
+        hint="start the server manually to see its error message",
     )
 
 
@@ -124,9 +124,9 @@ def _starter_of(process: psutil.Process) -> Callable[[], object]:
     first, others = words[0] if words else "", words[1:]
     if not words or (" " in first and not any(others) and not Path(first).exists()):
         raise InvalidRequestError(
-            f"{first.strip() or process.name()} hides how it was started, so it would not come "
-            "back after a kill.",
-            hint="for Redis, set-proc-title no shows it; or leave it alone with --faults none.",
+            f"cannot read the original command line of {first.strip() or process.name()}, so "
+            "kvctl could not restart it after a fault",
+            hint="start Redis with `set-proc-title no`, or use --faults none",
         )
     return partial(
         subprocess.Popen,

@@ -63,7 +63,7 @@ class RedisServers(LocalServers):
                 self._is_cluster = bool(client.info("cluster")["cluster_enabled"])
                 known = client.cluster("NODES") if self._is_cluster else {}
         except FAILURES as error:
-            raise unavailable(f"{first} does not answer", error) from error
+            raise unavailable(f"{first} is unavailable", error) from error
         self.nodes = tuple(sorted(_places(known, first))) or url.servers
         self._url = url._replace(servers=self.nodes)
 
@@ -81,9 +81,9 @@ class RedisServers(LocalServers):
                 role = client.info("replication")
                 state = client.info("cluster")["cluster_enabled"] and client.cluster("INFO")
         except FAILURES as error:
-            raise unavailable(f"{server} does not answer", error) from error
+            raise unavailable(f"{server} is unavailable", error) from error
         if state and state["cluster_state"] != "ok":
-            return f"{server} says that the cluster is down"
+            return f"{server} reports that the cluster is down"
         if role["role"] == "slave" and role["master_link_status"] != "up":
             return f"{server} is not connected to its master"
         return ""
@@ -124,7 +124,7 @@ class RedisStore(Store):
         if over is not None:
             arguments = ("EVAL", WRITE_IF_UNCHANGED, 1, name, over.context, value or b"")
             if not self._ask(*arguments, writes=True):
-                raise ChangedError(f"{key} was changed since it was read.")
+                raise ChangedError(f"key {key} has changed since it was read")
         elif value is None:
             self._ask("DEL", name, writes=True)
         else:
@@ -147,7 +147,7 @@ class RedisStore(Store):
                 # A key may come twice while the server grows.
                 yield from dict.fromkeys(client.scan_iter(pattern, count=1000))
         except FAILURES as error:
-            raise unavailable("the keys cannot be listed", error) from error
+            raise unavailable("cannot list keys", error) from error
 
     def close(self) -> None:
         if self._client is not None:
@@ -159,17 +159,17 @@ class RedisStore(Store):
             if self._client is None:
                 self._client = connected(self._url, is_cluster=self._is_cluster)
         except FAILURES as error:
-            raise unavailable("no server takes connections", error) from error
+            raise unavailable("cannot connect to any server", error) from error
         try:
             return self._client.execute_command(*words)
         except FAILURES as error:
             if not isinstance(error, ResponseError):
                 self.close()  # a new client asks again which server has which keys
             if str(error).startswith("WRONGTYPE"):
-                raise NoValueError(f"{words[1]} has no single value.") from error
+                raise NoValueError(f"key {words[1]} does not hold a string value") from error
             if writes and is_open(error):
                 raise IndeterminateError(str(error)) from error
-            raise unavailable("refused", error) from error
+            raise unavailable("request failed", error) from error
 
 
 def is_open(error: BaseException) -> bool:

@@ -27,7 +27,7 @@ from kvctl_node.protocol.client_messages import GetDone
 if TYPE_CHECKING:
     from kvctl.client import Client
 
-NO_VALUE = "{} with a list, a hash or the like"
+NO_VALUE = "{} of a non-string type, such as a list or hash"
 EXPIRY = "the expiry time of {}"
 """What a record cannot have."""
 

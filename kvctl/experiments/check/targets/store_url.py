@@ -37,8 +37,8 @@ _SCHEMES = {
     "cassandra": _Scheme("CASSANDRA_PASSWORD", r"[A-Za-z]\w{0,47}", "9042", hides_password=True),
 }
 LOGIN_HINT = (
-    "write redis://:PASSWORD@HOST:PORT or etcd://USER:PASSWORD@HOST:PORT, or set "
-    f"{_SCHEMES['redis'].password_variable} or {_SCHEMES['etcd'].password_variable}."
+    "use redis://:PASSWORD@HOST:PORT or etcd://USER:PASSWORD@HOST:PORT, or set "
+    f"{_SCHEMES['redis'].password_variable} or {_SCHEMES['etcd'].password_variable}"
 )
 
 
@@ -75,14 +75,15 @@ def parse_url(text: str) -> StoreUrl:
         or not all(map(_is_place, servers))
     ):
         raise InvalidRequestError(
-            f"{without_password(text)!r} names no store.",
-            hint="write redis://HOST:PORT, etcd://HOST:PORT or cassandra://HOST, and more servers "
-            "after commas.",
+            f"invalid store URL {without_password(text)!r}",
+            hint="use redis://HOST:PORT, etcd://HOST:PORT or cassandra://HOST; separate multiple "
+            "servers with commas",
         )
     if password and scheme.hides_password:
         raise InvalidRequestError(
-            "a password on a command line can be read by others.",
-            hint=f"set {scheme.password_variable}; kvctl help {name} names a file for it.",
+            "the URL must not contain a password because other users can read the command line",
+            hint=f"set {scheme.password_variable}, or use a credentials file "
+            f"(see `kvctl help {name}`)",
         )
     return StoreUrl(
         name,

@@ -17,14 +17,15 @@ def target_at(text: str, asked: Asked = USUAL) -> Target:
     url = parse_url(text)
     if url.scheme != "cassandra" and asked._replace(timeout_s=None) != USUAL:
         raise InvalidRequestError(
-            f"{url.scheme} decides by itself which servers a request waits for.",
-            hint="-r, -w, --level and --dc are for clusters of kvctl and for Cassandra.",
+            f"{url.scheme} targets do not support tunable consistency",
+            hint="remove -r, -w, --level and --dc; they apply only to kvctl and Cassandra",
         )
     if url.scheme == "etcd":
         return EtcdCluster(url)
     if find_spec(url.scheme) is None:
         raise InvalidRequestError(
-            f"{url.scheme} needs a client library.", hint="pip install 'kvctl[targets]'"
+            f"the {url.scheme} client library is not installed",
+            hint="run `pip install 'kvctl[targets]'`",
         )
     if url.scheme == "redis":
         from kvctl.experiments.check.targets.redis import RedisServers  # noqa: PLC0415 - may not be installed

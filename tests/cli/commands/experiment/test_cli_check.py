@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import signal
 import sys
 from pathlib import Path
@@ -50,7 +51,7 @@ def test_a_history_of_jepsen_is_judged_by_what_it_shows(kvctl: Command, tmp_path
     outcome = kvctl("check", "--import", str(path), "--out", str(tmp_path / "kept"))
     assert outcome.code == 1
     kept = json.loads((tmp_path / "kept" / "verdict.json").read_bytes())
-    assert kept["why"].startswith("recency: process 1 read nothing after")
+    assert kept["why"].startswith("recency was violated: process 1 read nothing after")
     without_plan = kvctl("check", "--analyse", str(tmp_path / "kept"))
     assert f"--import {tmp_path}/kept/history.jsonl" in without_plan.stderr
 
@@ -61,6 +62,28 @@ def test_another_demand_leaves_what_a_run_is_measured_by(kvctl: Command, recorde
     assert kvctl(*arguments, "--demand", "recency", "--edn").code == 1
     assert (recorded / "history.edn").exists()
     assert kvctl(*arguments).code == 0
+
+
+def test_the_table_explains_a_violation_that_does_not_affect_the_verdict(
+    kvctl: Command, recorded: Path
+) -> None:
+    arguments = ("check", "--analyse", str(recorded), "-o", "table")
+    outcome = kvctl(*arguments)
+    assert outcome.code == 0
+    assert re.search(rb"linearizability +no +invalid \(not required\)", outcome.stdout)
+    assert "recency and linearizability do not affect the verdict" in outcome.stderr
+
+    required = kvctl(*arguments, "--demand", "recency,linearizability")
+    assert required.code == 1
+    assert re.search(rb"linearizability +yes +invalid +\d", required.stdout)
+    assert "affect the verdict" not in required.stderr
+
+
+def test_piped_and_json_results_are_not_annotated(kvctl: Command, recorded: Path) -> None:
+    arguments = ("check", "--analyse", str(recorded))
+    assert b"linearizability\tno\tinvalid\t" in kvctl(*arguments).stdout
+    guarantees = kvctl(*arguments, "-o", "json").document["guarantees"]
+    assert {row["name"]: row["result"] for row in guarantees}["linearizability"] == "invalid"
 
 
 def test_a_demand_that_does_not_apply_is_named(kvctl: Command, recorded: Path) -> None:
@@ -77,7 +100,7 @@ def test_a_plan_that_cannot_be_read_is_told_with_a_way_to_go_on(
     (recorded / "plan.json").write_text(damage)
     outcome = kvctl("check", "--analyse", str(recorded))
     assert outcome.code == 2
-    assert "is no plan of a run, or of another version of kvctl" in outcome.stderr
+    assert "is corrupt or was written by another version of kvctl" in outcome.stderr
     assert f"--import {recorded}/history.jsonl" in outcome.stderr
 
 
@@ -102,12 +125,12 @@ def test_a_recorded_run_takes_no_options_of_another(
 @pytest.mark.parametrize(
     ("options", "why"),
     [
-        (("-c", "test", "--target", "etcd://localhost:1"), "-c and --target exclude each other"),
-        (("-c", "test", "--mode", "strict"), "are for a cluster of its own"),
-        (("--target", "etcd://localhost:1", "-r", "1"), "etcd decides by itself"),
-        (("--level", "each"), "--level is for --target"),
-        (("--edn",), "--edn needs --out DIR"),
-        (("--edn", "--import", "x.edn"), "--edn needs --out DIR"),
+        (("-c", "test", "--target", "etcd://localhost:1"), "cannot be used together"),
+        (("-c", "test", "--mode", "strict"), "--mode cannot be used with -c"),
+        (("--target", "etcd://localhost:1", "-r", "1"), "etcd targets do not support"),
+        (("--level", "each"), "--level requires --target"),
+        (("--edn",), "--edn requires --out DIR"),
+        (("--edn", "--import", "x.edn"), "--edn requires --out DIR"),
     ],
 )
 def test_an_option_that_would_do_nothing_is_refused(

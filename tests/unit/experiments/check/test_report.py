@@ -43,6 +43,18 @@ def test_the_page_shows_the_verdict_and_each_violation_and_needs_nothing_from_ou
     assert not re.search(r"@import|url\((?!#)", page)
 
 
+def test_the_page_explains_a_violation_that_does_not_affect_the_verdict() -> None:
+    stale = told(*one_by_one("0 write a | 1 read -"))
+    tolerant, strict = (
+        html_report(stale, check(stale, "register", promised=promised), title="", commands=())
+        for promised in (["recency"], ["recency", "linearizability"])
+    )
+    assert "Violations of linearizability do not affect the verdict" in tolerant
+    assert '<td class="quiet">invalid (not required)</td>' in tolerant
+    assert "affect the verdict" not in strict
+    assert "not required" not in strict
+
+
 def test_a_picture_shows_which_servers_stored_a_write_and_which_were_read() -> None:
     """Texts of an SVG can be found; where the messages go needs an eye."""
     asked = {1: ("n4", ("n4", "n5")), 3: ("n1", ("n1", "n2"))}

@@ -67,7 +67,7 @@ def connected(url: StoreUrl, asked: Asked) -> Session:
         if asked.dc and centers and asked.dc not in centers:
             there = ", ".join(sorted(centers))
             raise InvalidRequestError(
-                f"there is no data center {asked.dc}.", hint=f"there is {there}."
+                f"unknown data center {asked.dc!r}", hint=f"choose one of: {there}"
             ) from error
         raise unreachable(error) from error
 
@@ -95,7 +95,7 @@ def _cluster(url: StoreUrl, asked: Asked) -> Cluster:
         )
     except UnresolvableContactPoints as error:
         hosts = ", ".join(host for host, _, _ in places)
-        raise UnavailableError(f"no address is known for {hosts}.") from error
+        raise UnavailableError(f"cannot resolve {hosts}") from error
 
 
 def any_replica(dc: str) -> TokenAwarePolicy:
@@ -114,7 +114,8 @@ def carry_out(session: Session, statements: Sequence[str]) -> None:
         answer_of(future, writes=True)
         if not future.is_schema_agreed:
             raise IndeterminateError(
-                "some servers do not know of it yet: " + statement, hint="try again in a minute."
+                f"the schema change has not reached all servers yet: {statement}",
+                hint="try again in a minute",
             )
 
 
@@ -129,7 +130,7 @@ def answer_of(future: Any, *, writes: bool) -> Any:
 # ------------------------------------------------------------------ failures
 
 
-LOGIN_HINT = "kvctl help cassandra says where user and password are taken from."
+LOGIN_HINT = "see `kvctl help cassandra` for how to set the username and password"
 _NOTHING_DONE = (OverloadedErrorMessage, IsBootstrappingErrorMessage)
 
 
@@ -176,18 +177,22 @@ def unreachable(error: Any) -> UnavailableError:
 def _told(error: Any) -> str:
     """What went wrong, as a sentence. The driver's own words are for programmers."""
     if isinstance(error, Unavailable):
-        return f"{error.required_replicas} replicas are needed, and {error.alive_replicas} are up."
+        return (
+            f"not enough replicas are up ({error.required_replicas} required, "
+            f"{error.alive_replicas} alive)"
+        )
     if isinstance(error, Timeout):
         return (
-            f"{error.received_responses} of {error.required_responses} replicas answered in time."
+            f"timed out waiting for replicas ({error.required_responses} required, "
+            f"{error.received_responses} responded)"
         )
     if isinstance(error, OperationTimedOut):
-        return "no server answered in time."
+        return "timed out waiting for a server to respond"
     if isinstance(error, NoHostAvailable):
         if not error.errors:
-            return "no server answers."
+            return "no server is reachable"
         server, reason = next(iter(error.errors.items()))
-        return f"{getattr(server, 'endpoint', server)} does not answer: {_told(reason)}"
+        return f"{getattr(server, 'endpoint', server)} is unavailable: {_told(reason)}"
     said = str(getattr(error, "summary_msg", "") or error)
     _, quoted, message = said.partition('message="')
-    return (message.removesuffix('"') if quoted else said).rstrip(".") + "."
+    return (message.removesuffix('"') if quoted else said).rstrip(".")

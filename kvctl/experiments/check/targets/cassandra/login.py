@@ -37,7 +37,9 @@ def login(url: StoreUrl) -> tuple[str, str] | None:
     kept = _read(path)
     for section in filter(kept.has_section, SECTIONS):
         if path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
-            raise InvalidRequestError(f"others can read {path}.", hint=f"chmod 600 {path}")
+            raise InvalidRequestError(
+                f"{path} is accessible to other users", hint=f"run `chmod 600 {path}`"
+            )
         if user in ("", kept.get(section, "username", fallback="")):
             user = user or kept.get(section, "username", fallback="")
             return user, url.password or kept.get(section, "password", fallback="")
@@ -54,7 +56,7 @@ def tls() -> ssl.SSLContext | None:
             return None
         validates = kept.getboolean("ssl", "validate", fallback=True)
     except ValueError as error:
-        raise InvalidRequestError(f"{path} is malformed: {error}.") from error
+        raise InvalidRequestError(f"{path} is malformed: {error}") from error
     authority = authority or kept.get("ssl", "certfile", fallback="")
     validates = os.environ.get("SSL_VALIDATE", str(validates)).lower() != "false"
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -62,8 +64,8 @@ def tls() -> ssl.SSLContext | None:
     context.verify_mode = ssl.CERT_REQUIRED if validates else ssl.CERT_NONE
     if validates and not authority:
         raise InvalidRequestError(
-            "TLS needs the certificate that has signed those of the servers.",
-            hint=f"name it as certfile under [ssl] in {path}, or in SSL_CERTFILE.",
+            "TLS requires a CA certificate to verify the servers",
+            hint=f"set certfile in the [ssl] section of {path}, or set SSL_CERTFILE",
         )
     certificate = kept.get("ssl", "usercert", fallback="")
     try:
@@ -73,7 +75,7 @@ def tls() -> ssl.SSLContext | None:
             key = kept.get("ssl", "userkey", fallback="") or certificate
             context.load_cert_chain(Path(certificate).expanduser(), Path(key).expanduser())
     except OSError as error:  # SSLError is one, too
-        raise InvalidRequestError(f"a certificate cannot be read: {error}.") from error
+        raise InvalidRequestError(f"cannot load a TLS certificate: {error}") from error
     return context
 
 
@@ -84,5 +86,5 @@ def _read(path: Path) -> ConfigParser:
         kept.read(path, encoding="utf-8")
     except (ConfigParserError, UnicodeDecodeError):
         # `from None`: the error has the line, which may be a password.
-        raise InvalidRequestError(f"{path} is malformed.") from None
+        raise InvalidRequestError(f"{path} is malformed") from None
     return kept

@@ -94,7 +94,8 @@ class CassandraServers(LocalServers):
         """Raises `InvalidRequestError` if there is no table."""
         if self.missing_definition():
             raise InvalidRequestError(
-                f"there is no table {self._table}.", hint="kvctl load makes it."
+                f"table {self._table} does not exist",
+                hint="run `kvctl load` with the same --target to create it",
             )
         return prepared(self.session, self._table, self._levels.read, self._levels.write)
 
@@ -126,7 +127,7 @@ class CassandraServers(LocalServers):
             for key in keys:
                 self._ask(node, f"SELECT key FROM {self._table} WHERE key = %s", key)
             if self._view("pending_hints", "host_id, files", node):
-                return f"{node} has hints that are not delivered"
+                return f"{node} has undelivered hints"
         return ""
 
     def _keys_of_all(self) -> Iterator[bytes]:
@@ -175,7 +176,7 @@ def levels_for(asked: Asked, copies: int) -> Levels:
     most = majority(copies)
     if asked.level is not None:
         if (asked.r, asked.w) != (None, None):
-            raise InvalidRequestError("a level and a number of replicas contradict each other.")
+            raise InvalidRequestError("--level cannot be used with -r or -w")
         name = AT_LEVEL[asked.level]
         return Levels(name, name, most, most)
     read = "QUORUM" if asked.r is None else _waits_for("-r", asked.r, copies)
@@ -192,8 +193,8 @@ def _waits_for(option: str, count: int, copies: int) -> str:
         return names[count]
     nearest = min((number for number in names if number > count), default=copies)
     raise InvalidRequestError(
-        f"no consistency level waits for {count} of {copies} copies.",
-        hint=f"the nearest is {names[nearest]}: {option} {nearest}.",
+        f"no Cassandra consistency level corresponds to {count} of {copies} replicas",
+        hint=f"use {option} {nearest} for the nearest level, {names[nearest]}",
     )
 
 
@@ -217,8 +218,8 @@ def missing_definition(metadata: Metadata, keyspace: str) -> list[str]:
         table.columns[name].cql_type for name in ("key", "value") if name in table.columns
     } != {"blob"}:
         raise InvalidRequestError(
-            f"{keyspace} has another table of the name {TABLE}.",
-            hint="name another keyspace: cassandra://HOST/KEYSPACE.",
+            f"table {keyspace}.{TABLE} already exists with an incompatible schema",
+            hint="choose another keyspace with cassandra://HOST/KEYSPACE",
         )
     return statements
 
