@@ -18,22 +18,24 @@ from enum import IntEnum
 
 
 class FailureKind(IntEnum):
-    """The class of a failed request, as sent to a client."""
+    """The category of a failed request, as sent to the client."""
 
     UNAVAILABLE = 1
-    """Too few replicas were reachable; definitely not applied."""
+    """Too few replicas were reachable. The request was not applied."""
     INDETERMINATE = 2
-    """Something was stored somewhere, the quorum was not reached; may have been applied."""
+    """The write was stored on some replicas but did not reach its quorum. It may still take
+    effect."""
     OVERLOADED = 3
-    """A bounded queue or the disk is full; definitely not applied."""
+    """A queue or the disk is full. The request was not applied."""
     INVALID = 4
-    """The request itself is wrong; definitely not applied."""
+    """The request is invalid and was not applied."""
     WRONG_CONTEXT = 5
-    """The causal context belongs to another key or cluster, or is damaged."""
+    """The causal context is corrupt, or belongs to another key or cluster."""
     TOO_LARGE = 6
-    """Key or value over its limit."""
+    """The key or value exceeds its size limit."""
     NOT_OWNER = 7
-    """The node would have to forward the put, and may not; definitely not applied."""
+    """The node is not a replica for the key, and `may_forward` is false. The put was not
+    applied."""
 
 
 class StoreError(Exception):

@@ -100,8 +100,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # The top of the process: a bug leaves its trace, and a sentence like everything else.
         traceback.print_exception(error)
         bug = StoreError(
-            f"{options.name} ended by an internal error: {type(error).__name__}: {error}.",
-            hint="the traceback is on its stderr.",
+            f"{options.name} exited with an internal error: {type(error).__name__}: {error}",
+            hint="see the node's stderr for the traceback",
         )
         return _report(options, bug, EXIT_BUG)
     return 0
@@ -112,7 +112,10 @@ def _serve(options: argparse.Namespace) -> None:
     config = load_config(options.directory / "cluster.json")
     config.node(options.name)
     if options.cluster_id not in ("", config.cluster_id):
-        raise ConfigError(f"{options.directory} holds another cluster than {options.name} is of.")
+        raise ConfigError(
+            f"{options.directory} contains a different cluster from the one that {options.name} "
+            "was started for"
+        )
     needed = node_files(config).total
     check_hard_limit(needed, options.name)
     raise_soft_limit(needed)
@@ -158,7 +161,10 @@ def _serve(options: argparse.Namespace) -> None:
             resources.callback(spans.close)
             node.observer.on_sampled = spans.write
         logger.info(
-            "%s serves: pid %d, generation %d", identity.name, identity.pid, identity.generation
+            "%s is serving requests (pid %d, generation %d)",
+            identity.name,
+            identity.pid,
+            identity.generation,
         )
         _run(options, loop, storage, stop)
 
@@ -177,7 +183,9 @@ def _run(
         # Nothing is closed: SQLite would delete its log by name, which may be another node's now.
         os._exit(EXIT_DATA_DIRECTORY)
     except StorageError as error:
-        logger.critical("storage failed, nothing of this turn was sent: %s", error.message)
+        logger.critical(
+            "storage failed; responses to uncommitted requests were not sent: %s", error.message
+        )
         raise
 
 
@@ -205,12 +213,12 @@ def _open_identity(
 
 def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m kvctl_node", description="Run one node.")
-    parser.add_argument("--directory", type=Path, required=True, help="the cluster's directory")
-    parser.add_argument("--name", required=True, help="the node's name in cluster.json")
-    parser.add_argument("--nonce", required=True, help="tells this process from any other")
-    parser.add_argument("--cluster-id", default="", help="the cluster the node is started for")
+    parser.add_argument("--directory", type=Path, required=True, help="cluster directory")
+    parser.add_argument("--name", required=True, help="node name in cluster.json")
+    parser.add_argument("--nonce", required=True, help="unique ID of this process")
+    parser.add_argument("--cluster-id", default="", help="expected cluster ID")
     for name in ("--version", "--protocol"):
-        parser.add_argument(name, help="of who starts the node; later versions read it there")
+        parser.add_argument(name, help="version used by the launcher; read by later releases")
     parser.add_argument("--known-generation", type=int, default=0)
     parser.add_argument("--known-actor-epoch", type=int, default=0)
     return parser.parse_args(arguments)
@@ -223,11 +231,11 @@ def _exit_code(error: StoreError) -> int:
 
 def _way_out(name: str, error: StoreError) -> str:
     """A hint for the error. The storage engine cannot give it, since it does not know the node."""
-    wipe = f"`kvctl wipe {name}` deletes what the node holds, and its peers rebuild it."
+    wipe = f"run `kvctl wipe {name}` to erase the node's data and rebuild it from its peers"
     if isinstance(error, CorruptRecordError):
         return wipe
     if isinstance(error, DataFormatError):
-        return f"{error.hint} If the file is damaged, {wipe}"
+        return f"{error.hint}; if the file is corrupt, {wipe}"
     return error.hint
 
 
@@ -251,7 +259,7 @@ def _report(options: argparse.Namespace, error: StoreError, code: int) -> int:
         try:
             _leave_note(home, msgspec.json.encode(record))
         except OSError as failure:
-            _tell(options, f"could not write {EXIT_FILE}: {failure.strerror}.", "")
+            _tell(options, f"cannot write {EXIT_FILE}: {failure.strerror}", "")
     return code
 
 
@@ -278,8 +286,8 @@ def _set_room_aside(home: Path) -> None:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
         raise StorageFullError(
-            f"The disk is full while writing into {home}.",
-            hint="free some disk space, then start the node again; nothing acknowledged is lost.",
+            f"cannot write to {home}: the disk is full",
+            hint="free some disk space, then restart the node; no acknowledged writes were lost",
         ) from error
 
 

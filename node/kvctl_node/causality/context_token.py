@@ -21,7 +21,7 @@ from kvctl_node.errors import ProtocolError, WrongContextError
 
 TOKEN_VERSION = 1
 _CHECKSUM_BYTES = 8
-_HINT = "use the context that the last get or put of this very key printed."
+_HINT = "use the context returned by the most recent get or put of this key"
 
 
 def encode_token(context: bytes, *, cluster_id: str, key: bytes) -> bytes:
@@ -32,16 +32,19 @@ def encode_token(context: bytes, *, cluster_id: str, key: bytes) -> bytes:
 def decode_token(token: bytes, *, cluster_id: str, key: bytes) -> CausalContext:
     """The context in a token; raises `WrongContextError` unless it is whole and of this key."""
     if len(token) <= _CHECKSUM_BYTES or token[0] != TOKEN_VERSION:
-        raise WrongContextError("the context is not one this version made.", hint=_HINT)
+        raise WrongContextError(
+            "the causal context is malformed or comes from an incompatible kvctl version",
+            hint=_HINT,
+        )
     checksum, context = token[1 : 1 + _CHECKSUM_BYTES], token[1 + _CHECKSUM_BYTES :]
     if checksum != _checksum(context, cluster_id, key):
         raise WrongContextError(
-            "the context is damaged or belongs to another key or cluster.", hint=_HINT
+            "the causal context is corrupt or belongs to another key or cluster", hint=_HINT
         )
     try:
         return decode_context(context)
     except ProtocolError as error:
-        raise WrongContextError("the context is damaged.", hint=_HINT) from error
+        raise WrongContextError("the causal context is corrupt", hint=_HINT) from error
 
 
 def token_to_text(token: bytes) -> str:
@@ -54,7 +57,7 @@ def token_from_text(text: str) -> bytes:
     try:
         return base64.urlsafe_b64decode(text.encode("ascii") + b"=" * (-len(text) % 4))
     except (binascii.Error, ValueError) as error:
-        raise WrongContextError("the context is not a context.", hint=_HINT) from error
+        raise WrongContextError("invalid causal context: not valid base64", hint=_HINT) from error
 
 
 def _checksum(context: bytes, cluster_id: str, key: bytes) -> bytes:

@@ -223,7 +223,7 @@ def decode_recent(data: bytes) -> RecentRequests:
     try:
         return _decoder.decode(data)
     except _NO_MEMORY as error:
-        raise ProtocolError(f"not a list of recent requests: {error}.") from error
+        raise ProtocolError(f"cannot decode idempotency records: {error}") from error
 
 
 def check_all_recent(several: Iterable[bytes]) -> None:
@@ -231,7 +231,7 @@ def check_all_recent(several: Iterable[bytes]) -> None:
     try:
         list(map(_decoder.decode, filter(None, several)))
     except _NO_MEMORY as error:
-        raise ProtocolError(f"not a list of recent requests: {error}.") from error
+        raise ProtocolError(f"cannot decode idempotency records: {error}") from error
 
 
 def fingerprint_of(recent: bytes) -> int:

@@ -62,9 +62,9 @@ def restored_object(
         kept = _decoder.decode(content or b"")
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         said = str(error).rstrip(".")
-        raise InvalidRequestError(f"this cannot be restored: {said}.") from error
+        raise InvalidRequestError(f"cannot restore the record: {said}") from error
     for contradiction in _contradictions(kept, limits):
-        raise InvalidRequestError(f"this cannot be restored: {contradiction}.")
+        raise InvalidRequestError(f"cannot restore the record: {contradiction}")
     client, sequence = request
     tag = f"#~{client:x}.{sequence:x}"
     vector = sorted((node + tag, count, stamp_ms) for node, count in kept.version.items())
@@ -77,14 +77,14 @@ def _contradictions(kept: KeptObject, limits: LimitsConfig) -> Iterator[str]:
     """What is wrong with it; nothing if it is well formed."""
     siblings = kept.siblings
     if len({(node, count) for node, count, _ in siblings}) < len(siblings):
-        yield "two versions have one name"
+        yield "two versions have the same dot (node and counter)"
     if any(count > kept.version.get(node, 0) for node, count, _ in siblings):
-        yield "its clock does not count all of its versions"
+        yield "its vector clock does not cover all of its versions"
     if all(value is TOMBSTONE for _, _, value in siblings):
-        yield "it has no value"
+        yield "it contains no live value"
     if len(kept.version) > CLOCK_MAX:
-        yield f"its clock names {len(kept.version)} nodes, and the limit is {CLOCK_MAX}"
+        yield f"its vector clock has {len(kept.version)} entries (the limit is {CLOCK_MAX})"
     if len(siblings) > limits.siblings_max:
-        yield f"it has {len(siblings)} versions, and the limit is {limits.siblings_max}"
+        yield f"it has {len(siblings)} siblings (the limit is {limits.siblings_max})"
     if any(len(value or b"") > limits.value_bytes_max for _, _, value in siblings):
-        yield f"a value has more than {limits.value_bytes_max} bytes"
+        yield f"a value exceeds the limit of {limits.value_bytes_max} bytes"

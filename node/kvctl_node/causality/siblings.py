@@ -160,12 +160,14 @@ class StoredObject(msgspec.Struct, array_like=True, frozen=True, gc=False):
         dots = [sibling.dot for sibling in self.siblings]
         assert dots == sorted(set(dots))
         assert all(self.context.covers(actor, counter) for actor, counter in dots)
-        assert self.siblings, "an object without versions is never stored"
+        assert self.siblings, "a stored object must have at least one version"
         assert list(self.overtaken) == sorted(set(self.overtaken))
         assert all(self.context.covers(*dot) and dot not in dots for dot in self.overtaken)
         for sibling in self.siblings:
             assert sibling.replaces < sibling.counter
-            assert (sibling.actor, sibling.replaces) not in dots, "a write is alive under one name"
+            assert (sibling.actor, sibling.replaces) not in dots, (
+                "a write must be live under only one dot"
+            )
 
 
 EMPTY_OBJECT = StoredObject(EMPTY_CONTEXT)
@@ -186,7 +188,7 @@ def decode_object(content: bytes) -> StoredObject:
     try:
         return _decoder.decode(content)
     except _NO_OBJECT as error:
-        raise ProtocolError(f"not an encoded object: {error}.") from error
+        raise ProtocolError(f"cannot decode object: {error}") from error
 
 
 def decode_objects(contents: Iterable[bytes]) -> list[StoredObject]:
@@ -194,7 +196,7 @@ def decode_objects(contents: Iterable[bytes]) -> list[StoredObject]:
     try:
         return list(map(_decoder.decode, contents))
     except _NO_OBJECT as error:
-        raise ProtocolError(f"not an encoded object: {error}.") from error
+        raise ProtocolError(f"cannot decode object: {error}") from error
 
 
 encode_context: Callable[[CausalContext], bytes] = _encoder.encode
@@ -206,7 +208,7 @@ def decode_context(data: bytes) -> CausalContext:
     try:
         return _context_decoder.decode(data)
     except _NO_OBJECT as error:
-        raise ProtocolError(f"not an encoded causal context: {error}.") from error
+        raise ProtocolError(f"cannot decode causal context: {error}") from error
 
 
 _TOMBSTONE_BYTE: Final = msgspec.msgpack.encode(TOMBSTONE)[0]
@@ -280,7 +282,7 @@ def replace_version(
     caller makes it durable before anybody learns of it.
     """
     write = next(one for one in stored.siblings if one.dot == dot)
-    assert not write.replaces, "a write is replaced once"
+    assert not write.replaces, "a write can be replaced only once"
     assert not has_ended(known, dot)
     overtaken = {(one.actor, one.counter) for one in known.siblings if not one.replaces}
     overtaken.update(known.overtaken)

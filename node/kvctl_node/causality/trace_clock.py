@@ -102,11 +102,13 @@ class TraceClock:
 def decode_trace_clock(encoded: bytes) -> dict[str, int]:
     """{node: events}. Raises `ProtocolError` on bytes that are no clock, or one over the bounds."""
     if len(encoded) > ENCODED_BYTES_MAX:
-        raise ProtocolError(f"a trace clock of {len(encoded)} bytes is over {ENCODED_BYTES_MAX}.")
+        raise ProtocolError(
+            f"trace clock is too large: {len(encoded)} bytes (the limit is {ENCODED_BYTES_MAX})"
+        )
     try:
         counters = _decoder.decode(encoded)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise ProtocolError(f"not a trace clock: {error}.") from error
+        raise ProtocolError(f"cannot decode trace clock: {error}") from error
     if len(counters) > FRAME_ENTRIES_MAX:
-        raise ProtocolError(f"a trace clock of {len(counters)} entries.")
+        raise ProtocolError(f"trace clock has too many entries: {len(counters)}")
     return counters

@@ -27,49 +27,50 @@ NODES_MAX = 256
 
 
 class NodeSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One server: its name, its place in the ring, and (0 until chosen) its ports."""
+    """A node's name, placement and ports. A port is 0 until kvctl assigns it."""
 
     name: str
     capacity: float = 1.0
-    """Relative: a server of capacity 2 owns twice as many virtual nodes as one of capacity 1."""
+    """Relative weight. A node with capacity 2 owns twice as many virtual nodes as a node with
+    capacity 1."""
     zone: str = ""
-    """Failure domain; "" puts the node in a zone of its own."""
+    """Failure domain, such as a rack. If empty, the node is in a zone of its own."""
     host: str = "127.0.0.1"
     client_port: int = 0
     peer_port: int = 0
     event_port: int = 0
     dc: str = ""
-    """Data center; "" in a cluster that has one and does not name it."""
+    """Data center name. Empty in a single-data-center cluster."""
 
     def validate(self) -> None:
         """Raises `ConfigError` when a field is out of its range."""
         if not NAME_PATTERN.match(self.name):
             raise ConfigError(
-                f"{self.name!r} is not a node name.",
-                hint="names are a letter, then up to 31 letters, digits or dashes, lower case.",
+                f"invalid node name {self.name!r}",
+                hint="use up to 32 lower-case letters, digits or dashes, starting with a letter",
             )
         if self.name == RESERVED_NAME:
-            raise ConfigError(f"{self.name!r} cannot be a node's name: the clients' key has it.")
+            raise ConfigError(f"node name {self.name!r} is reserved for the client encryption key")
         if self.zone and not ZONE_PATTERN.match(self.zone):
             raise ConfigError(
-                f"the zone of {self.name} cannot be {self.zone!r}.",
-                hint="zones are up to 64 letters, digits, dots, dashes or underscores.",
+                f"invalid zone {self.zone!r} for node {self.name}",
+                hint="use up to 64 letters, digits, dots, dashes or underscores",
             )
         if not _is_ipv4(self.host):
             raise ConfigError(
-                f"the host of {self.name} must be an IPv4 address, not {self.host!r}.",
-                hint="for example 127.0.0.1, which only this machine can reach.",
+                f"the host of {self.name} must be an IPv4 address, not {self.host!r}",
+                hint="use an address such as 127.0.0.1, which is reachable only from this machine",
             )
         if not 0.01 <= self.capacity <= 1000:
             raise ConfigError(
-                f"the capacity of {self.name} must be from 0.01 to 1000, not {self.capacity}."
+                f"the capacity of {self.name} must be between 0.01 and 1000, not {self.capacity}"
             )
         for port in (self.client_port, self.peer_port, self.event_port):
             if not 0 <= port <= 65535:
-                raise ConfigError(f"{port} is not a port number.")
+                raise ConfigError(f"invalid port number {port}")
         chosen = [port for port in self.ports if port]
         if len(set(chosen)) != len(chosen):
-            raise ConfigError(f"{self.name} is given one port twice: {chosen}.")
+            raise ConfigError(f"node {self.name} uses the same port more than once: {chosen}")
 
     @property
     def ports(self) -> tuple[int, int, int]:
@@ -90,12 +91,13 @@ class NodeSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A whole cluster. `cluster_id` is "" in a file a person wrote, set once by `kvctl up`."""
+    """The complete configuration of a cluster."""
 
     nodes: tuple[NodeSpec, ...]
     quorum: QuorumConfig = QuorumConfig()
     partitions: int = 1024
-    """Q, the equal partitions of the circle; fixed for the cluster's life. A power of two."""
+    """Number of equal token ranges in the ring (Q in the Dynamo paper). Must be a power of two, and
+    cannot be changed after the cluster is created."""
     storage: StorageConfig = StorageConfig()
     limits: LimitsConfig = LimitsConfig()
     timing: TimingConfig = TimingConfig()
@@ -103,23 +105,25 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     tracing: TracingConfig = TracingConfig()
     autoscale: AutoscaleConfig = AutoscaleConfig()
     replicas: dict[str, int] = {}
-    """Copies of each key in each data center; empty in a cluster that names none. They make up
-    `quorum.n`."""
+    """Replication factor of each data center. The values add up to `quorum.n`. Empty in a
+    single-data-center cluster."""
     level: str = "quorum"
-    """In which data centers a request needs a quorum that does not say so itself
-    (`kvctl_node.config.data_centers`). R and W are those of `quorum`."""
+    """Default consistency level: `local`, `quorum` or `each`. The R and W settings apply to the
+    `quorum` level."""
     cluster_id: str = ""
+    """Unique cluster ID, assigned once by `kvctl up`. Leave it out of a file that you write."""
     name: str = ""
     former_clusters: tuple[str, ...] = ()
-    """Ids of the clusters whose directory this one's was copied from, oldest first."""
+    """IDs of the clusters that this cluster's directory was copied from, oldest first."""
     members_changed: bool = False
-    """Set before the first change of members. Until then this document says who owns what, and a
-    node whose disk is new needs to ask nobody."""
+    """Set just before the first membership change. Until then, this configuration determines range
+    ownership, so a node with a new disk does not need to fetch the topology from its peers."""
     made_at: str = ""
-    """Where kvctl made the directory: tells it from a copy (`kvctl.cluster.disk.creation`).
-    "": not to be compared, as on a second host."""
+    """Where kvctl created the cluster directory, used to detect a copied directory. If empty, the
+    check is skipped, for example on a second host."""
     ports_chosen: bool = False
-    """Whether kvctl chose all ports, and may choose others if another program takes one."""
+    """Whether kvctl assigned all the ports, and may therefore reassign them if another program
+    takes one."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -134,31 +138,32 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def validate(self) -> None:
         """Raises `ConfigError` with the first contradiction found."""
         if not self.nodes:
-            raise ConfigError("a cluster needs at least one node.")
+            raise ConfigError("a cluster needs at least one node")
         if len(self.nodes) > NODES_MAX:
-            raise ConfigError(f"{len(self.nodes)} nodes; at most {NODES_MAX} are supported.")
+            raise ConfigError(f"too many nodes: {len(self.nodes)} (the limit is {NODES_MAX})")
         names = self.names
         if len(set(names)) != len(names):
             twice = next(name for name in names if names.count(name) > 1)
-            raise ConfigError(f"the node name {twice} is used twice.")
+            raise ConfigError(f"duplicate node name {twice!r}")
         for spec in self.nodes:
             spec.validate()
         self._validate_ports()
         self.quorum.validate()
         if Level.parse(self.level) != Level.QUORUM and not self.replicas:
             raise ConfigError(
-                f"the level {self.level} needs data centers, and the cluster has one.",
-                hint="leave the level out: R and W decide.",
+                f"consistency level {self.level!r} requires more than one data center",
+                hint="remove the level setting, and use R and W to control consistency",
             )
         check_centers([spec.dc for spec in self.nodes], self.replicas, n=self.quorum.n)
         if self.quorum.n > len(self.nodes):
             raise ConfigError(
-                f"N={self.quorum.n} replicas need at least as many nodes, not {len(self.nodes)}."
+                f"replication factor N={self.quorum.n} exceeds the number of nodes "
+                f"({len(self.nodes)})"
             )
         if not 8 <= self.partitions <= PARTITIONS_MAX or self.partitions & (self.partitions - 1):
             raise ConfigError(
-                f"partitions must be a power of two from 8 to {PARTITIONS_MAX}, "
-                f"not {self.partitions}."
+                f"partitions must be a power of two between 8 and {PARTITIONS_MAX}, not "
+                f"{self.partitions}"
             )
         self.storage.validate()
         self.limits.validate(self.quorum.n)
@@ -168,7 +173,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         self.autoscale.validate()
         if self.autoscale.enabled and self.autoscale.min < self.quorum.n:
             raise ConfigError(
-                f"autoscale.min must be at least N={self.quorum.n}, not {self.autoscale.min}."
+                f"autoscale.min must be at least N={self.quorum.n}, not {self.autoscale.min}"
             )
 
     def _validate_ports(self) -> None:
@@ -178,7 +183,9 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             for port in spec.ports:
                 taker = takers.setdefault((spec.host, port), spec.name)
                 if port and taker != spec.name:
-                    raise ConfigError(f"{taker} and {spec.name} are both given port {port}.")
+                    raise ConfigError(
+                        f"{taker} and {spec.name} are both configured to use port {port}"
+                    )
 
     def node(self, name: str) -> NodeSpec:
         """The spec of a node; raises `ConfigError` if there is none of that name."""
@@ -186,7 +193,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             if spec.name == name:
                 return spec
         known = ", ".join(self.names)
-        raise ConfigError(f"there is no node {name!r}.", hint=f"the nodes are {known}.")
+        raise ConfigError(f"unknown node {name!r}", hint=f"use one of: {known}")
 
 
 def _is_ipv4(text: str) -> bool:

@@ -25,13 +25,13 @@ def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
             config = read_json(text, _JSON_DECODER)
     except UNREADABLE as error:
         reason = plain_reason(why_unreadable(error, text))
-        if reason == "`nodes` is missing":
+        if reason == "missing required field `nodes`":
             raise ConfigError(
-                f"{source} names no nodes.",
-                hint='each node has a section of its own in the file: [[nodes]] and name = "n1".',
+                f"{source} does not define any nodes",
+                hint='add a [[nodes]] section for each node, with a name such as name = "n1"',
             ) from error
         raise ConfigError(
-            f"{source} is not a valid configuration: {reason}.",
+            f"{source} is not a valid configuration: {reason}",
             hint=hint_for_name(error, ClusterConfig),
         ) from error
     try:
@@ -58,7 +58,7 @@ def load_config(path: Path) -> ClusterConfig:
     try:
         text = path.read_bytes()
     except OSError as error:
-        raise ConfigError(f"cannot read {path}: {error.strerror}.") from error
+        raise ConfigError(f"cannot read {path}: {error.strerror}") from error
     return parse_config(text, toml=path.suffix.lower() != ".json", source=str(path))
 
 

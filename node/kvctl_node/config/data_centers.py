@@ -44,7 +44,9 @@ class Level(IntEnum):
     def parse(cls, text: str) -> Level:
         """`local`, `quorum` or `each`; raises `ConfigError` on anything else."""
         if text not in LEVELS:
-            raise ConfigError(f"a level is {', '.join(LEVELS[:-1])} or {LEVELS[-1]}, not {text!r}.")
+            raise ConfigError(
+                f"consistency level must be {', '.join(LEVELS[:-1])} or {LEVELS[-1]}, not {text!r}"
+            )
         return cls[text.upper()]
 
 
@@ -64,8 +66,10 @@ def usual_replicas(centers: Sequence[str]) -> dict[str, int]:
 def no_such_center(name: str, centers: Collection[str]) -> InvalidRequestError:
     """The error for a data center that somebody named, and that is none of `centers`."""
     return InvalidRequestError(
-        f"there is no data center {name!r}.",
-        hint=f"there are {', '.join(centers)}." if centers else "the cluster names none.",
+        f"unknown data center {name!r}",
+        hint=f"use one of: {', '.join(centers)}"
+        if centers
+        else "omit the data center; this cluster does not define any",
     )
 
 
@@ -79,36 +83,36 @@ def check_centers(centers: Sequence[str], replicas: Mapping[str, int], *, n: int
         return
     if "" in named:
         raise ConfigError(
-            "some nodes have a data center and some have none.",
-            hint='give each of them one: dc = "a".',
+            "only some of the nodes are assigned to a data center",
+            hint='set a data center on every node, for example dc = "a"',
         )
     for name in (*named, *replicas):
         if not CENTER_PATTERN.match(name):
             raise ConfigError(
-                f"{name!r} is not the name of a data center.",
-                hint="names are a letter, then up to 31 letters, digits or dashes, lower case.",
+                f"invalid data center name {name!r}",
+                hint="use up to 32 lower-case letters, digits or dashes, starting with a letter",
             )
     if len(named) < 2:
         raise ConfigError(
-            f"{next(iter(named))} is the only data center.",
-            hint="name two of them or more, or none.",
+            f"only one data center is defined: {next(iter(named))}",
+            hint="define at least two data centers, or none",
         )
     if replicas.keys() != named.keys():
         odd = sorted(replicas.keys() ^ named.keys())
         raise ConfigError(
-            f"the nodes are in {', '.join(sorted(named))}, and replicas are asked for in "
-            f"{', '.join(sorted(replicas)) or 'none of them'}.",
-            hint=f"{', '.join(odd)}: give it both nodes and replicas.",
+            f"the data centers of the nodes ({', '.join(sorted(named))}) do not match those in "
+            f"[replicas] ({', '.join(sorted(replicas)) or 'none'})",
+            hint=f"define both nodes and a replication factor for {', '.join(odd)}",
         )
     for name, count in replicas.items():
         if not 1 <= count <= named[name]:
             raise ConfigError(
-                f"the data center {name} has {named[name]} nodes and cannot hold {count} replicas "
-                "of a key."
+                f"the replication factor of data center {name} must be between 1 and its number "
+                f"of nodes ({named[name]}), not {count}"
             )
     if sum(replicas.values()) != n:
         raise ConfigError(
-            f"N={n} contradicts the data centers, which hold {sum(replicas.values())} replicas of "
-            "each key together.",
-            hint=f"leave quorum.n out, or make it {sum(replicas.values())}.",
+            f"N={n} does not match the sum of the data centers' replication factors "
+            f"({sum(replicas.values())})",
+            hint=f"remove quorum.n, or set it to {sum(replicas.values())}",
         )

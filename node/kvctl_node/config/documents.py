@@ -31,7 +31,7 @@ class ForeignEncodingError(ValueError):
     """The bytes are not text: `encoding` says what they are."""
 
     def __init__(self, encoding: str) -> None:
-        super().__init__(f"it is {encoding}, not text")
+        super().__init__(f"the input is {encoding}, not plain text")
         self.encoding = encoding
 
 
@@ -55,7 +55,7 @@ _ZEROS = {(1, 2, 3): "UTF-32LE", (0, 1, 2): "UTF-32BE", (1, 3): "UTF-16LE", (0, 
 """Which of the first four bytes are zero, where two characters of ASCII begin the text."""
 _NOT_JSON = re.compile(rb'("[^"\\]*(?:\\.[^"\\]*)*")|,(?=\s*[}\]])|\bNaN\b', re.DOTALL)
 _LINE = re.compile(r"\(at line (\d+), column \d+\)$")
-_LOOKALIKES = {"\u00a0": "no plain space"} | dict.fromkeys("“”„‘’«»", "no plain quotation mark")
+_LOOKALIKES = {"\u00a0": "a non-breaking space"} | dict.fromkeys("“”„‘’«»", "a typographic quote")
 _INVALID = re.compile(r"invalid character \(byte (\d+)\)$")
 _ESCAPE = re.compile(rb"\\(?:u([0-9a-fA-F]{4})|.)", re.DOTALL)
 
@@ -128,19 +128,19 @@ def _second_try(read: Callable[[], T], error: msgspec.DecodeError) -> T:
 def why_unreadable(error: BaseException, data: bytes) -> str:
     """A clause for people: what is wrong with the data a decoder raised `error` about."""
     if isinstance(error, RecursionError):
-        return "it is nested too deeply"
+        return "the input is nested too deeply"
     if isinstance(error, ForeignEncodingError):
         return str(error)
     if isinstance(error, UnicodeDecodeError):
-        return f"it is not UTF-8: byte {error.object[error.start]:#04x}"
+        return f"invalid UTF-8 (byte {error.object[error.start]:#04x})"
     try:
         data.decode()
     except UnicodeDecodeError as wrong:  # some versions of msgspec do not say where
-        return f"it is not UTF-8: byte {data[wrong.start]:#04x}"
+        return f"invalid UTF-8 (byte {data[wrong.start]:#04x})"
     if has_lone_surrogate(data):
-        return "a text in it holds half of a surrogate pair, which is no character"
+        return "a string contains an unpaired Unicode surrogate"
     if not data.strip():
-        return "it is empty"
+        return "the input is empty"
     return f"{error}{_what_is_there(str(error), data)}"
 
 
@@ -155,7 +155,9 @@ def _what_is_there(told: str, data: bytes) -> str:
         lines = plain_text(data).decode().splitlines()
         for character in lines[int(line[1]) - 1]:
             if character in _LOOKALIKES:
-                return f": {character!r} is {_LOOKALIKES[character]}, as web pages have it"
+                return (
+                    f": {character!r} is {_LOOKALIKES[character]}, probably pasted from a web page"
+                )
     return ""
 
 

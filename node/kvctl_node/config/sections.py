@@ -30,7 +30,7 @@ class QuorumMode(IntEnum):
     def parse(cls, text: str) -> QuorumMode:
         """`strict` or `sloppy`; raises `ConfigError` on anything else."""
         if text not in ("strict", "sloppy"):
-            raise ConfigError(f"mode must be strict or sloppy, not {text!r}.")
+            raise ConfigError(f"mode must be strict or sloppy, not {text!r}")
         return cls[text.upper()]
 
 
@@ -38,60 +38,65 @@ def _check_least(section: str, config: msgspec.Struct, least: int, *names: str) 
     """Raises `ConfigError` if one of these fields is below the least value."""
     for name in names:
         if getattr(config, name) < least:
-            raise ConfigError(f"{section}.{name} must be at least {least}.")
+            raise ConfigError(f"{section}.{name} must be at least {least}")
 
 
 class QuorumConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """N replicas per key, W acknowledgements per write, R answers per read. 1 <= R, W <= N."""
+    """The replication factor (N) and the read and write quorums (R and W, each from 1 to N)."""
 
     n: int = 3
-    """Copies of each key, in all data centers together."""
+    """Replication factor: the number of replicas of each key, across all data centers."""
     r: int = 2
-    """Answers that a read waits for."""
+    """Read quorum: the number of replica responses that a read waits for."""
     w: int = 2
-    """Acknowledgements that a write waits for."""
+    """Write quorum: the number of replica acknowledgments that a write waits for."""
     mode: str = "sloppy"
-    """`sloppy`: a stand-in counts for an owner that is away. `strict`: only owners count."""
+    """`sloppy`: fallback nodes count toward R and W in place of unreachable replicas. `strict`:
+    only primary replicas count."""
 
     def validate(self) -> None:
         """Raises `ConfigError` when the numbers contradict each other."""
         if self.n < 1:
-            raise ConfigError(f"N must be at least 1, not {self.n}.")
+            raise ConfigError(f"N must be at least 1, not {self.n}")
         for letter, value in (("R", self.r), ("W", self.w)):
             if not 1 <= value <= self.n:
                 raise ConfigError(
-                    f"{letter} must be between 1 and N={self.n}, not {value}.",
-                    hint=f"choose {letter.lower()} from 1 to {self.n}, or raise the replica count.",
+                    f"{letter} must be between 1 and N={self.n}, not {value}",
+                    hint=f"set {letter.lower()} between 1 and {self.n}, or increase the "
+                    "replication factor",
                 )
         QuorumMode.parse(self.mode)
 
 
 class StorageConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Where acknowledged data lives until it is compacted."""
+    """Durability and tuning of the storage engine."""
 
     durability: str = "os"
-    """`os` survives kill -9; `fsync` survives power loss and costs a disk sync per turn."""
+    """`os`: acknowledged writes survive a process crash (`kill -9`). `fsync`: they also survive a
+    power failure, at the cost of one disk sync per group commit."""
     memtable_bytes: int = 16 * 1024 * 1024
-    """A memtable this large is frozen and flushed. Memory, overheads included, not payload."""
+    """Size at which a memtable is frozen and flushed to an SSTable. Measured as memory use
+    including overhead, not as payload size."""
     frozen_memtables_max: int = 4
-    """With this many waiting for a flush, the node refuses writes instead of growing."""
+    """Maximum number of memtables waiting to be flushed. At this limit, the node rejects writes."""
     compaction_fanout: int = 8
-    """The fewest SSTables of similar size that are merged into one. With 8 a record is rewritten
-    less often than with 4: at a million keys a put cost 0.87 of the processor time. In exchange a
-    read has more Bloom filters to ask."""
+    """Minimum number of similarly sized SSTables that a compaction merges. A higher value rewrites
+    records less often, but reads check more Bloom filters. With a million keys, a put used 13% less
+    CPU time at 8 than at 4."""
     bloom_bits_per_key: int = 24
-    """24 bits give 0.16 % false positives or less (`storage.tables.bloom_filter`). Each is dear:
-    a new key that some table may hold is put by itself instead of with all others of its
-    frame."""
+    """Bloom filter size in bits per key. 24 bits give a false positive rate of at most 0.16%. False
+    positives slow down writes, because a new key that might be in an SSTable cannot be batched with
+    other puts."""
     disk_reserve_bytes: int = 32 * 1024 * 1024
-    """With less free disk than this, writes are refused and reads go on."""
+    """Minimum free disk space. Below it, the node rejects writes but continues to serve reads."""
     database_bytes_max: int = 0
-    """Upper bound on the commit log database, 0 for none; mainly to rehearse a full disk."""
+    """Maximum size of the commit log database, or 0 for no limit. Mainly useful for simulating a
+    full disk."""
 
     def validate(self) -> None:
         """Raises `ConfigError` when a value is out of its range."""
         if self.durability not in ("os", "fsync"):
-            raise ConfigError(f"durability must be os or fsync, not {self.durability!r}.")
+            raise ConfigError(f"durability must be os or fsync, not {self.durability!r}")
         _check_least("storage", self, 4096, "memtable_bytes")
         _check_least("storage", self, 2, "compaction_fanout")
         _check_least("storage", self, 1, "frozen_memtables_max", "bloom_bits_per_key")
@@ -103,35 +108,40 @@ RECORD_OVERHEAD_BYTES = 64 * 1024
 
 
 class LimitsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A named limit for everything that could otherwise grow."""
+    """Upper bounds on sizes, queues and rates."""
 
     key_bytes_max: int = 1024
-    """The longest key, as UTF-8."""
+    """Maximum key size, in UTF-8 bytes."""
     value_bytes_max: int = 1024 * 1024
-    """The longest value."""
+    """Maximum value size."""
     siblings_max: int = 64
-    """More concurrent versions than this and further blind puts are refused: `overloaded`."""
+    """Maximum number of siblings per key. A blind put that would exceed it fails with
+    `overloaded`."""
     requests_in_flight_max: int = 4096
-    """Client requests one node coordinates at once; beyond it answers `overloaded`."""
+    """Maximum number of client requests that a node coordinates concurrently. Additional requests
+    fail with `overloaded`."""
     frame_bytes_max: int = 8 * 1024 * 1024
-    """What a frame of several messages may come to; see `message_bytes_max` for a single one."""
+    """Maximum size of a frame that batches several messages. A single message can be larger, up to
+    64 MiB."""
     frames_queued_max: int = 1000
-    """High-water mark of every socket, in frames; beyond it peer traffic is dropped and counted."""
+    """High-water mark of each socket, in frames. Peer messages above it are dropped and counted."""
     clock_entries: int = 20
-    """Version vectors longer than this lose their oldest entries where that is safe."""
+    """Vector clocks with more entries than this are pruned, oldest entries first, when it is safe
+    to do so."""
     hints_bytes_max: int = 256 * 1024 * 1024
-    """Objects kept for other nodes; beyond it a node refuses to stand in: `overloaded`. Half of it
-    is for what other data centers miss."""
+    """Maximum total size of the hints that a node stores. At this limit, the node rejects fallback
+    writes with `overloaded`. Hints for other data centers can use half of this space."""
     handoff_in_flight_max: int = 64
-    """Hints sent to one returning node and not yet acknowledged."""
+    """Maximum number of unacknowledged hints in flight to each target node."""
     handoff_per_s: int = 4000
-    """Hints pushed to one returning node per second, so that it is not flooded."""
+    """Maximum number of hints delivered per second to each target node, to avoid overloading a node
+    that has just recovered."""
     writes_told_per_s: int = 16
-    """Events about single writes that a node records per second, after a burst. More than three
-    nodes share what three may record. 0: all of them, so that `kvctl watch` misses nothing, at some
-    microseconds a write."""
+    """Maximum number of per-write events that a node records per second, after an initial burst. In
+    clusters of more than three nodes, the nodes share a total of three times this rate. 0 records
+    every write, so that `kvctl watch` misses none, at a cost of a few microseconds per write."""
     recent_requests_max: int = 32
-    """Request ids remembered per key, so that retries do not apply twice."""
+    """Number of request IDs retained per key to make retries idempotent."""
 
     @property
     def record_bytes_max(self) -> int:
@@ -156,43 +166,48 @@ class LimitsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         _check_least("limits", self, 0, told)
         _check_least("limits", self, 1, *(one for one in self.__struct_fields__ if one != told))
         if self.frame_bytes_max < 2 * self.value_bytes_max:
-            raise ConfigError("limits.frame_bytes_max must be at least twice value_bytes_max.")
+            raise ConfigError("limits.frame_bytes_max must be at least twice value_bytes_max")
         if SIDES_LEAST * self.record_bytes_max + RECORD_OVERHEAD_BYTES > FRAME_BYTES_MAX:
             raise ConfigError(
-                f"limits.value_bytes_max and limits.frame_bytes_max are too large: {SIDES_LEAST} "
-                f"siblings of {self.record_bytes_max} bytes do not fit into a frame of "
-                f"{FRAME_BYTES_MAX}.",
-                hint="values of at most 20 MiB and frames of at most 63 MiB fit.",
+                f"limits.value_bytes_max or limits.frame_bytes_max is too large: {SIDES_LEAST} "
+                f"siblings of {self.record_bytes_max} bytes must fit in a frame of "
+                f"{FRAME_BYTES_MAX} bytes",
+                hint="limit values to 20 MiB and frames to 63 MiB",
             )
         least = 2 * quorum_n + 4
         if self.clock_entries < least:
             raise ConfigError(
-                f"limits.clock_entries must be at least 2N+4 = {least}, not {self.clock_entries}.",
-                hint="a shorter clock forgets entries that concurrent coordinators still use.",
+                f"limits.clock_entries must be at least 2N+4 = {least}, not {self.clock_entries}",
+                hint="increase it so that vector clock entries still in use are not pruned",
             )
 
 
 class TimingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Intervals and timeouts. Whoever scales one down for a demo keeps their ratios."""
+    """Intervals and timeouts. If you shorten them for a demo, keep their ratios the same."""
 
     gossip_interval_ms: int = 1000
-    """Each node raises its heartbeat, gossips and probes its peers this often."""
+    """How often each node increments its heartbeat, gossips and probes its peers."""
     suspect_after_ms: int = 4000
-    """Without a newer heartbeat for this long, by whatever path, a member is suspect (clusters of
-    more than ten wait longer, see `kvctl_node.membership.failure_detector`)."""
+    """A node is suspected when no new heartbeat from it has arrived, directly or through gossip,
+    for this long. Clusters of more than ten nodes wait longer."""
     link_dead_after_ms: int = 2500
-    """A probe unanswered for this long means a dead link; a closed connection means it at once."""
+    """A link is considered dead when a probe goes unanswered for this long. A closed connection
+    marks the link dead immediately."""
     replica_timeout_ms: int = 2000
-    """How long a coordinator collects replica answers at most, within the client's deadline."""
+    """Maximum time that a coordinator waits for replica responses. The client's deadline applies if
+    it is earlier."""
     retry_window_ms: int = 120_000
-    """Request ids are remembered at least this long; a client never retries later than that."""
+    """Minimum time that request IDs are retained. Clients never retry a request after this
+    window."""
     handoff_interval_ms: int = 1000
-    """How often waiting hints are looked at, besides when their target returns."""
+    """How often a node tries to deliver pending hints. Delivery also starts as soon as the target
+    node becomes reachable."""
     hint_ttl_ms: int = 3 * 60 * 60 * 1000
-    """Hints that did not count toward W are dropped after this long; Merkle repair takes over."""
+    """Hints that did not count toward W expire after this long. Anti-entropy repair then delivers
+    the missed writes."""
     clock_skew_ms: int = 500
-    """How far apart clocks may be without harm. A node whose clock is further off than half of it
-    goes by the majority's (`kvctl_node.membership.cluster_clock`)."""
+    """Maximum tolerated clock skew. A node whose clock is off by more than half of this value uses
+    the time of the majority of nodes instead."""
 
     def is_over(self, deadline_ms: int, now_ms: int) -> bool:
         """Whether a deadline that another node set is over, even if its clock is behind."""
@@ -203,33 +218,37 @@ class TimingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         timers = ("gossip_interval_ms", "replica_timeout_ms", "retry_window_ms")
         _check_least("timing", self, 1, *timers)
         if self.link_dead_after_ms < 2 * self.gossip_interval_ms:
-            raise ConfigError("timing.link_dead_after_ms must be at least two gossip intervals.")
+            raise ConfigError("timing.link_dead_after_ms must be at least twice gossip_interval_ms")
         if self.suspect_after_ms < self.link_dead_after_ms + self.gossip_interval_ms:
             raise ConfigError(
-                "timing.suspect_after_ms must be at least link_dead_after_ms plus one gossip "
-                "interval.",
-                hint="a member is asked directly, and given time to answer, before it is accused.",
+                "timing.suspect_after_ms must be at least link_dead_after_ms plus "
+                "gossip_interval_ms",
+                hint="increase it so that a node has time to answer a probe before it is suspected",
             )
 
 
 class RepairConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Anti-entropy by Merkle trees, and the forgetting of tombstones."""
+    """Anti-entropy repair with Merkle trees, and tombstone garbage collection."""
 
     compare_interval_ms: int = 60_000
-    """Each pair of nodes compares its trees this often in the background; 0: by command only."""
+    """How often each pair of nodes compares Merkle trees in the background. 0 disables background
+    repair."""
     recheck_pause_ms: int = 5_000
-    """In the background only what differs twice, this far apart, is repaired."""
+    """Background repair fixes a difference only if it is still present when rechecked after this
+    delay."""
     keys_per_s: int = 20_000
-    """Keys one node reads, lists and exchanges for its comparisons at most; each takes some ten
-    microseconds."""
+    """Maximum number of keys per second that a node reads, lists and exchanges for repair. Each key
+    takes on the order of ten microseconds."""
     bytes_per_s: int = 16 * 1024 * 1024
-    """Content one node exchanges for its comparisons at most."""
+    """Maximum number of bytes per second that a node exchanges for repair."""
     rebuild_interval_ms: int = 6 * 60 * 60 * 1000
-    """The tree is built anew this often, reading every record and its checksum."""
+    """How often a node rebuilds its Merkle tree, which reads every record and verifies its
+    checksum."""
     reap_grace_ms: int = 24 * 60 * 60 * 1000
-    """Tombstones younger than this are never forgotten; longer than any hint lives."""
+    """Minimum age of a tombstone before it can be garbage-collected. Must be greater than
+    `timing.hint_ttl_ms` plus `timing.retry_window_ms`."""
     reap_interval_ms: int = 10 * 60 * 1000
-    """How often a node looks for tombstones that may be forgotten; 0: never."""
+    """How often a node runs tombstone garbage collection. 0 disables it."""
 
     def validate(self, timing: TimingConfig) -> None:
         """Raises `ConfigError` when a value contradicts another."""
@@ -237,22 +256,23 @@ class RepairConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         _check_least("repair", self, 0, "compare_interval_ms", "reap_interval_ms")
         if self.recheck_pause_ms <= timing.replica_timeout_ms:
             raise ConfigError(
-                "repair.recheck_pause_ms must be longer than timing.replica_timeout_ms.",
-                hint="what a write has not reached yet would be taken for a difference.",
+                "repair.recheck_pause_ms must be greater than timing.replica_timeout_ms",
+                hint="increase it so that repair does not mistake in-flight writes for "
+                "inconsistencies",
             )
         if self.reap_grace_ms <= timing.hint_ttl_ms + timing.retry_window_ms:
             raise ConfigError(
-                "repair.reap_grace_ms must be longer than timing.hint_ttl_ms and "
-                "retry_window_ms together.",
-                hint="a late hint could bring back what was deleted.",
+                "repair.reap_grace_ms must be greater than timing.hint_ttl_ms plus "
+                "timing.retry_window_ms",
+                hint="increase it so that a late hint cannot resurrect deleted data",
             )
 
 
 class TracingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Spans that each node writes to `traces.jsonl` in its directory, for OpenTelemetry."""
+    """OpenTelemetry tracing. Each node writes its spans to `traces.jsonl` in its directory."""
 
     one_in: int = 0
-    """One of so many requests is traced; 0: none."""
+    """Sampling rate: one in this many requests is traced. 0 disables tracing."""
 
     def validate(self) -> None:
         """Raises `ConfigError` when a value is out of range."""
@@ -260,35 +280,40 @@ class TracingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class AutoscaleConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """When `kvctl autoscale` adds and removes servers. Nodes do not read it."""
+    """The scaling policy of `kvctl autoscale`. Nodes do not use these settings."""
 
     enabled: bool = False
     min: int = 3
     max: int = 8
     high: int = 80
-    """Per cent of what the servers can do; above it for a minute, and one is added."""
+    """Scale-up threshold, as a percentage of cluster capacity. A node is added when load stays
+    above it for one minute."""
     low: int = 40
-    """Below it for five minutes, and one that was added goes."""
+    """Scale-down threshold, as a percentage of cluster capacity. A previously added node is removed
+    when load stays below it for five minutes."""
     ops_per_s: int = 5000
-    """Clients' requests that a server of capacity 1 is good for."""
+    """Client requests per second that a node with capacity 1 can handle."""
     disk_bytes: int = 0
-    """What a server may hold, 0 for no limit."""
+    """Maximum data size per node, or 0 for no limit."""
     dry_run: bool = False
-    """Decide, and tell, and do nothing."""
+    """Whether to report scaling decisions without carrying them out."""
 
     def validate(self) -> None:
         """Raises `ConfigError` when a value is out of range, or the marks are too close."""
         _check_least("autoscale", self, 1, "min", "ops_per_s")
         _check_least("autoscale", self, 0, "disk_bytes")
         if self.max < self.min:
-            raise ConfigError(f"autoscale.max must be at least min={self.min}, not {self.max}.")
+            raise ConfigError(f"autoscale.max must be at least min={self.min}, not {self.max}")
         if not 0 < self.low < self.high <= 100:
             marks = f"{self.low} and {self.high}"
-            raise ConfigError(f"autoscale.low and high must be per cent, low first, not {marks}.")
+            raise ConfigError(
+                "autoscale.low and autoscale.high must be percentages with 0 < low < high <= "
+                f"100, not {marks}"
+            )
         if self.low * (self.min + 1) >= self.high * self.min:
             raise ConfigError(
-                f"with autoscale.low={self.low} and high={self.high} a constant load could go both "
-                f"ways: {self.min + 1} servers at {self.low}% are {self.min} at "
-                f"{self.low * (self.min + 1) / self.min:.0f}%.",
-                hint="choose a lower low, or a higher high.",
+                f"autoscale.low={self.low} and high={self.high} are so close that the cluster "
+                f"could flap: scaling down from {self.min + 1} nodes at {self.low}% load leaves "
+                f"{self.min} at {self.low * (self.min + 1) / self.min:.0f}%",
+                hint="decrease autoscale.low or increase autoscale.high",
             )

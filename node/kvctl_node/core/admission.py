@@ -106,10 +106,10 @@ def refusal(request: DATA_REQUESTS, name: str, *, knows_ring: bool, outside: str
     `outside`: why the node `name` is no member, "" if it is.
     """
     if outside:
-        why, hint = f"{name} {outside}.", "ask one of its members."
+        why, hint = f"{name} {outside}", "send the request to a current member of the cluster"
     else:
-        first = "what was deleted since" if knows_ring else "who owns what"
-        why = f"{name} was given an old disk, and asks its peers first {first}."
-        needed = "one other owner of each key." if knows_ring else "most of the nodes."
-        hint = f"`kvctl status` shows who is down; it needs {needed}"
+        first = "which keys were deleted" if knows_ring else "the current topology"
+        why = f"{name} started from a stale disk and must first learn {first} from its peers"
+        needed = "another replica of each key" if knows_ring else "a majority of the nodes"
+        hint = f"run `kvctl status` to check for down nodes; {name} needs to reach {needed}"
     return Failed(request.id, FailureKind.UNAVAILABLE, why, hint)

@@ -368,7 +368,7 @@ class Node:
         for message in messages:
             if isinstance(message, ASKING):
                 self.parts.replica_service.refuse(
-                    sender, message.id, FailureKind.UNAVAILABLE, "does not trust its disk yet"
+                    sender, message.id, FailureKind.UNAVAILABLE, "stale-disk check in progress"
                 )
         self._handle(sender, [one for one in messages if isinstance(one, WITHOUT_DATA)], now)
 

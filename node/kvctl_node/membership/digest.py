@@ -38,5 +38,5 @@ def encode_digest(members: Iterable[Member]) -> bytes:
 def decode_digest(data: bytes) -> list[DigestEntry]:
     """Raises `ProtocolError` if the length is not that of whole entries."""
     if len(data) % _ENTRY.size:
-        raise ProtocolError("a gossip digest ends in the middle of an entry.")
+        raise ProtocolError("gossip digest is truncated")
     return [DigestEntry._make(entry) for entry in _ENTRY.iter_unpack(data)]

@@ -145,9 +145,13 @@ class FailureDetector:
         elif watch.belief == Belief.UP:
             yield "member_alive", named
         elif not refutes:
-            why = "no newer heartbeat by any path" if watch.stale else "no direct contact"
+            why = (
+                "no new heartbeat, directly or through gossip"
+                if watch.stale
+                else "no direct contact"
+            )
             if before == Belief.DOWN:
-                why = "no other fresh observer is left"
+                why = "no other node still reports it as down"
             yield "member_suspected", {**named, "because": why}
 
     def _observers(self, accused: Watch, now: Instant) -> tuple[str, ...]:
@@ -189,6 +193,8 @@ class FailureDetector:
         for name, watch in self.watched.items():
             if watch.belief == Belief.DOWN:
                 observers = self.observers_of(name)
-                assert len(set(observers)) >= 2, f"{name} is down by {observers}"
+                assert len(set(observers)) >= 2, (
+                    f"{name} is marked down with too few observers: {observers}"
+                )
                 assert self.own in observers and name not in observers
         assert self.own not in self.watched and self.left.keys().isdisjoint(self.watched)

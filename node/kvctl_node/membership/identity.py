@@ -215,11 +215,12 @@ def _is_inherited(
     its_cluster, _, its_name = owner.decode("utf-8", "replace").partition(" ")
     if its_name == name and its_cluster in former_clusters:
         return True
-    whose = its_name if its_cluster == cluster_id else f"{its_name} of another cluster"
+    whose = its_name if its_cluster == cluster_id else f"{its_name} from another cluster"
     raise DataDirectoryError(
-        f"the data directory of {name} holds the data of {whose}.",
-        hint="put every node's directory back in its own place. If the right one is lost, "
-        f"`kvctl wipe {name}` deletes what is there, and its peers rebuild what it held.",
+        f"the data directory of {name} contains the data of {whose}",
+        hint="move each node's directory back to its original location; if the directory of "
+        f"{name} is lost, run `kvctl wipe {name}` to erase this one and rebuild the node "
+        "from its peers",
     )
 
 

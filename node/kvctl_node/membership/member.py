@@ -78,7 +78,7 @@ def encode_accused(accused: Mapping[int, int]) -> bytes:
 def decode_accused(data: bytes) -> Mapping[int, int]:
     """The reverse of `encode_accused`. Raises `ProtocolError`."""
     if len(data) % _OBSERVATION.size:
-        raise ProtocolError("a list of accused members ends in the middle of an entry.")
+        raise ProtocolError("list of suspected nodes is truncated")
     return dict(_OBSERVATION.iter_unpack(data))
 
 
@@ -194,7 +194,7 @@ class Member(msgspec.Struct):
     def check_invariants(self) -> None:
         """Assert that no value is of a later version than the record."""
         versions = {at for at, _ in self.values.values()}
-        assert len(versions) == len(self.values), "two values of one version"
+        assert len(versions) == len(self.values), "two values have the same version"
         assert not versions or 0 < min(versions) <= max(versions) <= self.version
 
 
@@ -202,15 +202,15 @@ def check_delta(delta: MemberDelta) -> None:
     """Raises `ProtocolError` unless the delta is one that a member could have made."""
     counters = (delta.generation, delta.heartbeat, delta.age_ms, delta.since, delta.version)
     if not all(0 <= one <= COUNTER_MAX for one in counters) or not delta.generation:
-        raise ProtocolError("a gossip delta has a counter out of range.")
+        raise ProtocolError("gossip delta has a counter that is out of range")
     for key, (at, value) in delta.values.items():
         # Keys of a later release are kept and passed on unread.
         if type(value) is not _TYPES.get(key, type(value)) or not delta.since < at <= delta.version:
-            raise ProtocolError(f"a gossip delta carries a malformed value for key {key}.")
+            raise ProtocolError(f"gossip delta has a malformed value for key {key}")
     claimed = Member(delta.member, values=delta.values)
     try:
         _, _, name = claimed.accused, claimed.storage_uuid, claimed.name
     except UnicodeDecodeError as error:
-        raise ProtocolError("a gossip delta carries a name that is no text.") from error
+        raise ProtocolError("gossip delta has a name that is not valid UTF-8") from error
     if not delta.since and member_id(name) != delta.member:
-        raise ProtocolError("a gossip delta carries a name that is not its member's.")
+        raise ProtocolError("gossip delta has a name that does not match its member ID")

@@ -157,4 +157,4 @@ class PeerLiveness:
         """Assert that belief follows from evidence."""
         assert self.reachable <= self.connected & set(self.peers)
         assert set(self.owed_s) <= self.connected
-        assert self.reachable.isdisjoint(self._proof), "a reachable peer owes no proof"
+        assert self.reachable.isdisjoint(self._proof), "a reachable peer must have no pending proof"

@@ -51,8 +51,8 @@ class AdminCommands:
             return Failed(
                 request.id,
                 FailureKind.INVALID,
-                f"this node knows no command {request.command!r}.",
-                f"it knows {known}.",
+                f"unknown admin command {request.command!r}",
+                f"use one of: {known}",
             )
         try:
             arguments = _read(registered.command, request.arguments)
@@ -69,4 +69,4 @@ def _read(command: AdminCommand[Arguments, Any], arguments: dict[str, Any]) -> A
     try:
         return msgspec.convert(arguments, command.arguments, builtin_types=(bytes,))
     except msgspec.ValidationError as error:
-        raise InvalidRequestError(f"{command.name} was asked in a wrong way: {error}.") from error
+        raise InvalidRequestError(f"invalid arguments for {command.name}: {error}") from error

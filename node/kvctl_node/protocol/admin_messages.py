@@ -37,7 +37,7 @@ class AdminCommand(NamedTuple, Generic[Arguments, Answer]):
         try:
             return msgspec.convert(said, self.answer, builtin_types=(bytes,))
         except msgspec.ValidationError as error:
-            raise ProtocolError(f"the answer to {self.name} cannot be read: {error}.") from error
+            raise ProtocolError(f"cannot decode the response to {self.name}: {error}") from error
 
 
 class NoArguments(msgspec.Struct, frozen=True):
@@ -54,21 +54,21 @@ class HoldHints(msgspec.Struct, frozen=True):
 
 
 class HintQueueRow(msgspec.Struct, frozen=True, kw_only=True):
-    """The hints a node keeps for one target."""
+    """The hints that a node stores for one target."""
 
     holder: str = ""
-    """The node that keeps them; whoever asked it fills that in."""
+    """The node that stores the hints."""
     target: str
-    """A node, or `@b` for all owners in another data center together."""
+    """The node that the hints are for, or `@NAME` for all replicas in another data center."""
     count: int
     bytes: int = 0
-    """Size of the objects."""
+    """Total size of the hinted objects."""
     oldest_ms: int = 0
     """Age of the oldest hint."""
     delivered: int = 0
-    """Hints that reached the target since the node started."""
+    """Number of hints delivered to the target since the node started."""
     held: bool = False
-    """Deliveries are stopped by command."""
+    """Whether an operator has paused delivery."""
 
 
 class HintsAnswer(msgspec.Struct, frozen=True, kw_only=True):
@@ -117,30 +117,32 @@ class SessionsRequest(msgspec.Struct, frozen=True):
 
 
 class ComparisonRow(msgspec.Struct, frozen=True, kw_only=True):
-    """How far a comparison of two nodes has come. Bytes are of messages, both ways together."""
+    """The progress of an anti-entropy exchange between two nodes."""
 
     session: int = 0
     a: str
-    """The node that asks."""
+    """The node that initiated the exchange."""
     b: str
     trigger: str = ""
-    """`command`, `background`, `rebuild`, ..."""
+    """What started the exchange, such as `command`, `background` or `rebuild`."""
     partitions: int = 0
     level: str = ""
-    """The level of the tree that is being compared, or `done`."""
+    """The Merkle tree level being compared, or `done`."""
     leaves_differing: int = 0
     keys_differing: int = 0
     keys_repaired: int = 0
     bytes: int = 0
+    """Total size of the messages exchanged, in both directions."""
     full_copy_bytes: int = 0
-    """What copying all the shared partitions would have cost."""
+    """Bytes that a full copy of all shared token ranges would have transferred."""
     state: str
     """`waiting`, `comparing`, `repairing`, `equal`, `different`, `repaired` or `interrupted`."""
     finished: bool = True
     reason: str = ""
-    """Why it waits or was interrupted."""
+    """Why the exchange is waiting or was interrupted."""
     last_success_ms: int | None = None
-    """Wall-clock time of the last comparison of this pair that ran to its end, None if never."""
+    """Wall-clock time of the last completed exchange between these nodes, or null if none has
+    completed."""
 
 
 class ComparisonsAnswer(msgspec.Struct, frozen=True, kw_only=True):
@@ -377,7 +379,7 @@ class AutoscaleNote(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ShareChange(msgspec.Struct, frozen=True):
-    """Part of all replicas that a member owns, 0 to 1."""
+    """A node's share of all replicas (0 to 1), before and after a membership change."""
 
     before: float
     after: float

@@ -44,27 +44,35 @@ class RepairMode(IntEnum):
 
 @final
 class ClientPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
-    """Store `value` (None: a tombstone, that is, a delete) under `key`."""
+    """Write `value` to `key`. A nil value deletes the key by writing a tombstone."""
 
     id: int
     key: bytes
     value: bytes | None
     kind: int
+    """Which versions the write replaces. 0 (overwrite): those that a read quorum currently holds. 1
+    (context): those that `context` covers. 2 (blind): none. 3 (restore): as for 1, but `value` is
+    an encoded record from a backup."""
     deadline_ms: int
     client: int
-    """Random 63-bit id of the client instance; with `sequence` it names the request for ever."""
+    """Random 63-bit ID of the client instance. Together with `sequence`, it uniquely identifies the
+    write."""
     sequence: int
     started_ms: int
-    """When the first attempt was made: bounds how far back a retry has to look."""
+    """Time of the first attempt. It limits how far back a node searches for earlier attempts."""
     attempt: int = 0
-    """0 the first time; retries are looked up before anything is stored again."""
+    """Attempt number, starting at 0. For a retry, the node checks whether the write was already
+    applied before storing it."""
     context: bytes = b""
-    """The opaque context token, for `PutKind.CONTEXT` and `RESTORE`."""
+    """Causal context token. Used when `kind` is 1 (context) or 3 (restore)."""
     w: int = 0
-    """0: the cluster's. With several data centers also a level: -1 local, -2 quorum, -3 each."""
+    """Write quorum, or 0 for the cluster default. With multiple data centers, a negative value
+    selects a consistency level: -1 `local`, -2 `quorum`, -3 `each`."""
     mode: int = 0
+    """Quorum mode: 0 cluster default, 1 strict, 2 sloppy."""
     may_forward: bool = True
-    """False: the node coordinates it, or refuses. So the attempt ends when that node dies."""
+    """If false, the node either coordinates the write itself or rejects it, so the attempt cannot
+    outlive that node."""
 
 
 @final
@@ -75,21 +83,24 @@ class ClientGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=2):
     key: bytes
     deadline_ms: int
     r: int = 0
-    """As `w` of a put."""
+    """Read quorum or consistency level, encoded like `w` in `ClientPut`."""
     mode: int = 0
+    """Quorum mode, encoded as in `ClientPut`."""
     repair: int = 0
+    """When read repair runs: 0 after the reply, 1 before it."""
     explain: bool = False
     lists: bool = False
-    """It belongs to a listing of many keys. So it counts as no operation of its own, and its
-    explanation is only `written_ms`: (actor, counter, when) of each write that is remembered."""
+    """Marks the read as part of a multi-key listing. It is not counted as a separate operation, and
+    its explanation contains only `written_ms`: the actor, counter and time of each write on
+    record."""
 
 
 @final
 class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
-    """One page of all keys in (partition, key) order, from a given place.
+    """Read one page of keys in (token range, key) order, starting at `partition` and `key`.
 
-    `conflicts_only` keeps only keys of which some replica holds more than one sibling. That replica
-    may have missed how they were settled: a get tells.
+    With `conflicts_only`, the page contains only keys that have multiple siblings on at least one
+    replica. That replica may be stale, so read the key to confirm the conflict.
     """
 
     id: int
@@ -104,19 +115,19 @@ class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
 
 
 class ClientDescribe(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=4):
-    """Ask for the partition map and the addresses of the members."""
+    """Request the ring and the addresses of the nodes."""
 
     id: int
 
 
 class ClientStatus(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=5):
-    """Ask a node for a snapshot of itself."""
+    """Request a snapshot of the node's status."""
 
     id: int
 
 
 class ClientSetQuorum(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=6):
-    """Change the node's default R, W and mode, live. kvctl keeps the durable copy."""
+    """Change the node's default R, W and mode at run time. The node does not persist them."""
 
     id: int
     r: int
@@ -125,10 +136,9 @@ class ClientSetQuorum(msgspec.Struct, array_like=True, frozen=True, gc=False, ta
 
 
 class ClientAdmin(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=7):
-    """An operator's command to one node: look at its queues and beliefs, push, hold, repair.
+    """Run an admin command on one node, for example to inspect its hints or start a repair.
 
-    `arguments` and the result are plain JSON-like data: they travel between people and nodes, and
-    each command validates its own.
+    `arguments` and the result are JSON-like data. Each command validates its own arguments.
     """
 
     id: int
@@ -151,36 +161,39 @@ ClientRequest = (
 
 
 class PutDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=33):
-    """The write reached its quorum. `context` is the raw given context plus the new dot."""
+    """The write reached its quorum. `context` is the request's raw context plus the new dot."""
 
     id: int
     context: bytes
     siblings: int
-    """How many versions readers find at the coordinator now; more than 1 is a conflict."""
+    """Number of versions that the coordinator holds after the write. More than 1 indicates a
+    conflict."""
     coordinator: str
     acked: tuple[str, ...]
     hinted: dict[str, str] = {}
-    """Holder of a hint → the primary it stands for."""
+    """Maps each node that stored a hint to the primary replica that the hint is for."""
     degraded: bool = False
-    """True when some primary did not take part, so that repair has something left to do."""
+    """True if at least one primary replica missed the write and still has to receive it."""
     away: dict[str, str] = {}
-    """Primary that did not take part → the node that was to keep a hint for it. May be left out."""
+    """Maps each primary replica that missed the write to the node chosen to store its hint. May be
+    omitted."""
 
 
 @final
 class PutsDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=41):
-    """Writes that came together and have the same reply, as those of new keys do."""
+    """A combined reply to several writes that arrived together and had the same result."""
 
     ids: list[int]
     done: PutDone
-    """The reply to each of them, except for its id."""
+    """The reply for every request in `ids`. Ignore its own `id` field."""
 
 
 class GetDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=34):
-    """The merge of at least R answers. `content` is an encoded object, b"" if no copy exists."""
+    """The merged result of at least R replica responses."""
 
     id: int
     content: bytes
+    """The encoded object, or empty if none of the responding replicas has the key."""
     coordinator: str
     replied: tuple[str, ...]
     degraded: bool = False
@@ -188,52 +201,55 @@ class GetDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=34):
 
 
 class ScanDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=35):
-    """A page: (key, encoded object) pairs, and where to go on (partition -1 at the end)."""
+    """One page of (key, encoded object) pairs, and the position of the next page."""
 
     id: int
     entries: tuple[tuple[bytes, bytes], ...]
     next_partition: int
+    """Token range in which the next page starts, or -1 after the last page."""
     next_key: bytes
 
 
 class Description(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=36):
-    """Who the members are and who owns what. `ring` is `PartitionMap.to_document()`."""
+    """The cluster's nodes and their token ranges."""
 
     id: int
     cluster_id: str
     name: str
     ring: bytes
+    """The ring, as encoded by `PartitionMap.to_document()`."""
     quorum: tuple[int, int, int, str]
-    """N, R, W, mode."""
+    """N, R, W and the quorum mode."""
     clients: dict[str, str]
-    """Member name → client endpoint."""
+    """Maps each node name to its client endpoint."""
     centers: dict[str, str] = {}
-    """Member name → its data center; empty if the cluster has one. Since 0.3.0."""
+    """Maps each node name to its data center. Empty in a single-data-center cluster. Added in
+    0.3.0."""
 
 
 class StatusDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=37):
-    """A node's snapshot of itself."""
+    """A snapshot of the node's status."""
 
     id: int
     snapshot: NodeSnapshot
 
 
 class QuorumSet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=38):
-    """The node now uses the quorum it was given."""
+    """The node has applied the new quorum settings."""
 
     id: int
 
 
 class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
-    """The request failed; `kind` is a `FailureKind`."""
+    """The request failed. `kind` is the failure kind (`FailureKind`)."""
 
     id: int
     kind: int
     message: str
     hint: str = ""
     wall_ms: int = 0
-    """The cluster's clock, where the request's times do not fit it; else 0. From it a client learns
-    how far off its own clock is."""
+    """The cluster's current time if the request was rejected because of its timestamps, otherwise
+    0. A client can use it to correct for clock skew."""
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

@@ -96,7 +96,9 @@ def decode(
     """
     size = len(data)
     if size > bytes_max:
-        raise MalformedFrameError("oversized", f"a frame of {size} bytes is over {bytes_max}.")
+        raise MalformedFrameError(
+            "oversized", f"frame is too large: {size} bytes (the limit is {bytes_max})"
+        )
     if not size or data[0] != PROTOCOL_VERSION:
         raise _wrong_version(data)
     try:
@@ -108,9 +110,10 @@ def decode(
 def _wrong_version(data: bytes) -> MalformedFrameError:
     """The error for a frame whose first byte is not ours."""
     if not data:
-        return MalformedFrameError("empty", "a frame without a single byte.")
+        return MalformedFrameError("empty", "frame is empty")
     return MalformedFrameError(
-        "version", f"a frame of protocol version {data[0]}, this node speaks {PROTOCOL_VERSION}."
+        "version",
+        f"unsupported protocol version {data[0]} (this node uses version {PROTOCOL_VERSION})",
     )
 
 
@@ -119,10 +122,10 @@ def _malformed(error: Exception) -> MalformedFrameError:
     text = str(error)
     if isinstance(error, msgspec.ValidationError):
         if text.startswith("Invalid value") and text.endswith("[0]`"):
-            return MalformedFrameError("unknown_message", f"unknown message: {text}.")
+            return MalformedFrameError("unknown_message", f"unknown message type: {text}")
         if "of length <=" in text:
-            return MalformedFrameError("oversized", f"too many messages: {text}.")
-        return MalformedFrameError("malformed", f"not a frame: {text}.")
+            return MalformedFrameError("oversized", f"too many messages in one frame: {text}")
+        return MalformedFrameError("malformed", f"malformed frame: {text}")
     if text == "Input data was truncated":
-        return MalformedFrameError("truncated", "a frame that ends too early.")
-    return MalformedFrameError("malformed", f"not a frame: {text}.")
+        return MalformedFrameError("truncated", "frame is truncated")
+    return MalformedFrameError("malformed", f"malformed frame: {text}")

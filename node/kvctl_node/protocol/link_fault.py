@@ -63,27 +63,28 @@ Link = tuple[str, str]
 
 
 class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One fault. Probabilities from 0 to 1, delays in milliseconds."""
+    """An injected network fault. Probabilities are from 0 to 1; delays are in milliseconds."""
 
     id: str
     kind: str
-    """What it was made as: `partition`, `isolate` or `link`. For people; nothing depends on it."""
+    """The command that created the fault: `partition`, `isolate` or `link`. Informational only."""
     links: tuple[Link, ...]
     drop: bool = False
     loss: float = 0.0
     delay_ms: int = 0
     jitter_ms: int = 0
-    """The delay of each message is drawn evenly from delay_ms - jitter_ms to delay_ms + jitter_ms,
-    so messages overtake each other."""
+    """Each message's delay is drawn uniformly from `delay_ms - jitter_ms` to
+    `delay_ms + jitter_ms`, so messages can be reordered."""
     duplicate: float = 0.0
     messages: str = ""
-    """Only messages of this kind, a word of `MESSAGE_KINDS`; "": all."""
+    """The kind of message that the fault affects, such as `put` or `gossip`. Empty for all
+    kinds."""
     first: int = 0
-    """Only the first messages, this many, counted where they are sent; 0: all."""
+    """Number of messages to affect, counted at the sender. 0 for no limit."""
     expires_ms: int | None = None
-    """Wall-clock time at which the node lifts it by itself; None: when it is told to."""
+    """Wall-clock time at which the fault expires, or null if it lasts until it is healed."""
     hits: int = 0
-    """Messages it has touched: stopped, lost, delayed or doubled."""
+    """Number of messages that the fault has dropped, lost, delayed or duplicated."""
 
     @property
     def cuts(self) -> bool:
@@ -98,34 +99,42 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     def validate(self) -> None:
         """Raises `InvalidRequestError` if a value is out of its range or nothing would happen."""
         if not self.id or len(self.id) > 32:
-            raise InvalidRequestError("a fault needs an id of at most 32 characters.")
+            raise InvalidRequestError("a fault ID must be 1 to 32 characters long")
         if not self.links or len(self.links) > LINKS_MAX:
-            raise InvalidRequestError(f"a fault needs 1 to {LINKS_MAX} links.")
+            raise InvalidRequestError(f"a fault must affect between 1 and {LINKS_MAX} links")
         for word, chance in (("loss", self.loss), ("duplicate", self.duplicate)):
             if not 0.0 <= chance <= 1.0:
-                raise InvalidRequestError(f"{word} must be between 0 and 100 %, not {chance}.")
+                raise InvalidRequestError(
+                    f"the {word} probability must be between 0 and 1 (100%), not {chance}"
+                )
         if not 0 <= self.delay_ms <= DELAY_MAX_MS:
             raise InvalidRequestError(
-                f"a delay may be at most {DELAY_MAX_MS // 1000} s, not {self.delay_ms} ms.",
-                hint="cut the link with --drop instead.",
+                f"the delay must be between 0 and {DELAY_MAX_MS // 1000} s, not {self.delay_ms} ms",
+                hint="use --drop to cut the link instead",
             )
         if not 0 <= self.jitter_ms <= self.delay_ms:
             raise InvalidRequestError(
-                f"the jitter of {self.jitter_ms} ms is more than the delay of {self.delay_ms} ms.",
-                hint="jitter is give or take: --delay 200ms --jitter 50ms is 150 to 250 ms.",
+                f"the jitter ({self.jitter_ms} ms) must be between 0 and the delay "
+                f"({self.delay_ms} ms)",
+                hint="use a smaller jitter; --delay 200ms --jitter 50ms gives delays of 150 to "
+                "250 ms",
             )
         if not (self.drop or self.loss or self.delay_ms or self.duplicate):
-            raise InvalidRequestError("a fault must drop, lose, delay or duplicate something.")
+            raise InvalidRequestError("a fault must drop, lose, delay or duplicate messages")
 
         if self.messages and self.messages not in MESSAGE_KINDS:
             raise InvalidRequestError(
-                f"nodes send no {self.messages!r} messages.",
-                hint=f"the kinds are {', '.join(MESSAGE_KINDS)}.",
+                f"unknown message kind {self.messages!r}",
+                hint=f"use one of: {', '.join(MESSAGE_KINDS)}",
             )
         if self.first < 0:
-            raise InvalidRequestError(f"the first {self.first} messages are none.")
+            raise InvalidRequestError(
+                f"the number of messages to affect cannot be negative: {self.first}"
+            )
         if self.drop and self.is_selective:
-            raise InvalidRequestError("a link that is cut loses more than some messages.")
+            raise InvalidRequestError(
+                "a fault that cuts a link cannot be limited to specific messages"
+            )
 
     def touches(self, node: str) -> bool:
         """Whether a node is at either end of one of its links."""
@@ -154,7 +163,7 @@ def decode_faults(content: bytes) -> tuple[LinkFault, ...]:
         faults = msgspec.json.decode(content, type=FaultDocument).faults
     except UNREADABLE as error:
         reason = why_unreadable(error, content)
-        raise InvalidRequestError(f"not a list of faults: {reason}.") from error
+        raise InvalidRequestError(f"invalid fault list: {reason}") from error
     for fault in faults:
         fault.validate()
     return faults

@@ -35,11 +35,11 @@ class MachineFault(msgspec.Struct, frozen=True, kw_only=True):
     def validate(self) -> None:
         """Raises `InvalidRequestError` if a value is out of its range."""
         if abs(self.clock_offset_ms) > CLOCK_OFFSET_MAX_MS:
-            raise InvalidRequestError("a clock can be wrong by 35 years at most.")
+            raise InvalidRequestError("the clock offset cannot exceed 35 years")
         if not 0 <= self.commit_delay_ms <= COMMIT_DELAY_MAX_MS:
             raise InvalidRequestError(
-                f"a commit can be delayed by 0 to {COMMIT_DELAY_MAX_MS} ms, "
-                f"not {self.commit_delay_ms}."
+                f"the commit delay must be between 0 and {COMMIT_DELAY_MAX_MS} ms, not "
+                f"{self.commit_delay_ms}"
             )
 
 

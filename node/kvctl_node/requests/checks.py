@@ -40,7 +40,7 @@ class RequestChecks:
         if type(request) is ClientPut:  # `isinstance` takes several times as long with a struct
             letter, wanted = "W", request.w
             if request.kind not in _PUT_KINDS:
-                return _invalid(request, f"{request.kind} is no kind of put.")
+                return _invalid(request, f"unknown put kind {request.kind}")
             # What is restored is all versions of a key together.
             is_record = request.kind == _RESTORE
             bytes_max = limits.record_bytes_max if is_record else limits.value_bytes_max
@@ -51,17 +51,17 @@ class RequestChecks:
         else:
             letter, wanted = "R", request.r
             if type(request) is ClientGet and request.repair not in _REPAIR_MODES:
-                return _invalid(request, f"{request.repair} is no repair mode.")
+                return _invalid(request, f"unknown read repair mode {request.repair}")
         if now.wall_ms > request.deadline_ms:
             return too_late(request, now)
         if type(request) is not ClientScan:
             if not 0 < len(request.key) <= limits.key_bytes_max:
                 return _wrong_key(request, limits.key_bytes_max)
             if request.mode not in _MODES:
-                return _invalid(request, f"{request.mode} is no quorum mode.")
+                return _invalid(request, f"unknown quorum mode {request.mode}")
         n = here.quorum.n
         if not self._least <= wanted <= n:
-            return _invalid(request, f"{letter} must be between 1 and N={n}, not {wanted}.")
+            return _invalid(request, f"{letter} must be between 1 and N={n}, not {wanted}")
         return None
 
 
@@ -69,8 +69,8 @@ def _overloaded(request: AnyRequest, name: str, in_flight: int) -> Failed:
     return Failed(
         request.id,
         FailureKind.OVERLOADED,
-        f"{name} already has {in_flight} requests in flight.",
-        "slow down, or try another node.",
+        f"{name} is overloaded: {in_flight} requests are already in flight",
+        "reduce the request rate, or try another node",
     )
 
 
@@ -85,8 +85,8 @@ def too_late(request: AnyRequest, now: Instant) -> Failed:
     return Failed(
         request.id,
         FailureKind.UNAVAILABLE,
-        f"the request came {late_ms} ms after its deadline; nothing was done.",
-        "the node was stalled, or the clocks differ; try again.",
+        f"the request arrived {late_ms} ms after its deadline and was not executed",
+        "retry; the node may have stalled, or the client and node clocks may differ",
         now.wall_ms,
     )
 
@@ -98,15 +98,15 @@ def _too_early(request: ClientPut, now: Instant) -> Failed:
     return Failed(
         request.id,
         FailureKind.UNAVAILABLE,
-        f"the client's clock is {ahead_ms} ms ahead of the cluster's; nothing was done.",
-        "set the clock of the client's machine.",
+        f"the client's clock is {ahead_ms} ms ahead of the cluster's; the request was not executed",
+        "correct the clock on the client machine",
         now.wall_ms,
     )
 
 
 def _wrong_key(request: ClientPut | ClientGet, bytes_max: int) -> Failed:
     if not request.key:
-        return _invalid(request, "the key is empty.")
+        return _invalid(request, "the key must not be empty")
     return _too_large(request, "key", len(request.key), bytes_max)
 
 
@@ -114,13 +114,14 @@ def _too_large(
     request: ClientPut | ClientGet, what: str, size_bytes: int, bytes_max: int
 ) -> Failed:
     hints = {
-        "key": "use a shorter key, for example a hash of it.",
-        "value": "split it over several keys, or raise limits.value_bytes_max for a new cluster.",
+        "key": "use a shorter key, such as a hash of the original",
+        "value": "split the value across several keys, or create a cluster with a higher "
+        "limits.value_bytes_max",
     }
     return Failed(
         request.id,
         FailureKind.TOO_LARGE,
-        f"the {what} has {size_bytes} bytes; the limit is {bytes_max}.",
+        f"the {what} is too large: {size_bytes} bytes (the limit is {bytes_max})",
         hints[what],
     )
 

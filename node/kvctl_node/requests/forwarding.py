@@ -60,7 +60,7 @@ class ForwardedRequest(RequestCoordinator):
         here, request = self.here, self._request
         targets = self._targets()
         if not targets:
-            why = f"{here.name} can reach none of the key's replicas; nothing was stored."
+            why = f"{here.name} cannot reach any replica of the key; nothing was stored"
             self.fail(FailureKind.UNAVAILABLE, why, WHO_IS_AWAY)
             return
         target = self._target = self._rng.choice(targets)
@@ -84,7 +84,7 @@ class ForwardedRequest(RequestCoordinator):
             self.answer(message.reply)
         elif isinstance(message, ReplicaRefused):
             # Definitely not applied.
-            why = f"{self._target}: {message.reason}."
+            why = f"{self._target} rejected the forwarded request: {message.reason}"
             self.refuse(Failed(self._request.id, message.kind, why))
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
@@ -95,7 +95,7 @@ class ForwardedRequest(RequestCoordinator):
         if isinstance(self._request, ClientPut):
             self.done = True
         else:
-            why = f"{self._target} did not answer a forwarded request; nothing was read."
+            why = f"the read was forwarded to {self._target}, which did not respond"
             self.fail(FailureKind.UNAVAILABLE, why)
 
     def unfinished(self) -> list[Unfinished]:

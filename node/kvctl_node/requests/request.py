@@ -78,8 +78,7 @@ def _stored_before_the_change(failed: Failed) -> Failed:
     return Failed(
         failed.id,
         FailureKind.INDETERMINATE,
-        "the owners of the key changed while it was written; the value may or may not be read "
-        "later.",
+        "the key's replicas changed during the write; the write may still take effect",
     )
 
 
@@ -201,7 +200,7 @@ class RequestCoordinator(ABC):
 
     def answer(self, reply: ClientReply) -> None:
         """Answer the client, once."""
-        assert not self.answered, "a request is answered once"
+        assert not self.answered, "a request must be answered only once"
         self.answered = True
         here = self.here
         send_answer(here.outbox, self.origin, reply)

@@ -165,7 +165,9 @@ class RequestBatch(RequestCoordinator, Generic[Request, Done]):
         one = self._apart.get(at)
         if one is None:
             if not 0 <= at < len(self._requests):
-                raise ProtocolError(f"a batch of {len(self._requests)} has no number {at}.")
+                raise ProtocolError(
+                    f"index {at} is out of range for a batch of {len(self._requests)}"
+                )
             one = self._apart[at] = self._alone(at)
             self._ids[at] = one.id
             self.size -= 1

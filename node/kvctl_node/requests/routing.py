@@ -129,7 +129,7 @@ class Routing:
             refused = ReplicaRefused(origin.forward_id, FailureKind.UNAVAILABLE, "not a replica")
             here.outbox.send(origin.forwarded_by, refused)
         elif isinstance(request, ClientPut) and not request.may_forward:
-            why = f"{here.name} does not own the key; nothing was stored."
+            why = f"{here.name} is not a replica of the key; nothing was stored"
             send_answer(here.outbox, origin, Failed(request.id, FailureKind.NOT_OWNER, why))
         else:
             handed_on = ForwardedRequest(
@@ -152,8 +152,8 @@ class Routing:
             failed = Failed(
                 request.id,
                 FailureKind.UNAVAILABLE,
-                "the owners of the key changed while it was handled.",
-                "try again.",
+                "the key's replicas changed while the request was in flight",
+                "retry the request",
             )
             send_answer(here.outbox, origin, failed)
         else:
@@ -178,7 +178,9 @@ class Routing:
             return
         if message.target_generation not in (0, self._identity.generation):
             # It may be a second copy of what an earlier life of this node has answered already.
-            refused = ReplicaRefused(message.id, FailureKind.UNAVAILABLE, "restarted since")
+            refused = ReplicaRefused(
+                message.id, FailureKind.UNAVAILABLE, "the node restarted after the request was sent"
+            )
             outbox.send(sender, refused)
             return
         refusal = self._checks.refusal(request, now)

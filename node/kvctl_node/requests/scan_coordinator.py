@@ -59,7 +59,7 @@ class ScanCoordinator(RequestCoordinator):
     def start(self, now: Instant) -> None:
         here, request = self.here, self._request
         if not 0 <= request.partition < here.ring.map.partitions:
-            self.fail(FailureKind.INVALID, f"there is no partition {request.partition}.")
+            self.fail(FailureKind.INVALID, f"unknown token range {request.partition}")
             return
         message = ReplicaScan(
             self.id,
@@ -108,7 +108,8 @@ class ScanCoordinator(RequestCoordinator):
         if short is not None:
             self.fail(
                 FailureKind.UNAVAILABLE,
-                f"fewer than R={self._r()} owners of partition {short} answered.",
+                f"read quorum not met: fewer than R={self._r()} replicas of range {short} "
+                "responded",
                 hint=WHO_IS_AWAY,
             )
             return

@@ -174,41 +174,43 @@ def _own_slots(primaries: tuple[str, ...], own: str) -> Slots:
     return Slots({node: node for node in primaries}, (), {}, others, degraded=False)
 
 
-WHO_IS_AWAY: Final = "`kvctl faults` lists cut links, `kvctl status` the nodes that are down."
+WHO_IS_AWAY: Final = (
+    "run `kvctl status` to check for down nodes and `kvctl faults` for network faults"
+)
 
 
 def who_is_there(slots: Slots) -> str:
-    """`1 of 3 replicas can be reached (not n2, n3)`, `0 of 3 replicas (not n1, n2, n3) and the
-    stand-in n4 can be reached`; or how many in each data center that lacks some."""
+    """Describe the reachable replicas: `1 of 3 replicas reachable (unreachable: n2, n3)`.
+
+    With data centers, give the count for each one that lacks a quorum.
+    """
     short = [group for group in slots.groups if group.is_short]
     if short:
         return ", ".join(
-            f"{len(group.nodes)} of {group.size} replicas in the data center {group.center} can be "
-            "reached"
+            f"{len(group.nodes)} of {group.size} replicas reachable in data center {group.center}"
             for group in short
         )
     stand_ins = slots.stand_ins
     there = f"{len(slots.by_node) - len(stand_ins)} of {slots.size} replicas"
-    away = f" (not {', '.join(slots.away)})" if slots.away else ""
+    away = f" (unreachable: {', '.join(slots.away)})" if slots.away else ""
     if not stand_ins:
-        return f"{there} can be reached{away}"
-    named = "stand-ins" if len(stand_ins) > 1 else "stand-in"
-    return f"{there}{away} and the {named} {', '.join(stand_ins)} can be reached"
+        return f"{there} reachable{away}"
+    named = "fallback nodes" if len(stand_ins) > 1 else "fallback node"
+    return f"{there} and {named} {', '.join(stand_ins)} reachable{away}"
 
 
 def what_is_needed(slots: Slots, letter: str, count: int) -> str:
-    """`W=2 are needed`."""
-    return "a majority is needed there" if slots.groups else f"{letter}={count} are needed"
+    """Describe the quorum: `W=2 required`."""
+    return "majority required" if slots.groups else f"{letter}={count} required"
 
 
 def who_is_silent(quorum: Quorum) -> str:
-    """` (none from n2, n3)`, or nothing if all answered."""
+    """Return ` (no response from n2, n3)`, or "" if every node responded."""
     return _none_from([node for node in quorum.nodes if node not in quorum.acked])
 
 
 def why_too_few(quorum: Quorum, slots: Slots, liveness: PeerLiveness, r: int) -> str:
-    """`1 of R=2 replicas can answer (not n3); n1 stands in for n4; that it has no copy does not
-    mean that the key is missing`.
+    """Explain a missed read quorum: `1 of R=2 required replicas available (unavailable: n3)`.
 
     A stand-in that answered without the key is not silent, though it does not count. A request that
     can no longer succeed does not wait for the others: they are not silent either.
@@ -218,20 +220,20 @@ def why_too_few(quorum: Quorum, slots: Slots, liveness: PeerLiveness, r: int) ->
         pending = [node for node in quorum.nodes if quorum.is_waiting_for(node)]
         able = len(quorum.acked) + sum(node not in slots.stand_ins for node in pending)
         away = [*(node for node in quorum.lost if node not in empty), *slots.missing]
-        said = f"{able} of R={r} replicas can answer"
-        said += f" (not {', '.join(away)})" if away else ""
+        said = f"{able} of R={r} required replicas available"
+        said += f" (unavailable: {', '.join(away)})" if away else ""
     else:
         silent = [node for node in quorum.nodes if node not in quorum.acked and node not in empty]
-        said = f"{len(quorum.acked)} of R={r} replicas answered{_none_from(silent)}"
+        said = f"{len(quorum.acked)} of R={r} required replicas responded{_none_from(silent)}"
     if not empty:
         return said
     owners = ", ".join(slots.stand_ins[node] for node in empty)
-    stand, they_have = ("stands", "it has") if len(empty) == 1 else ("stand", "they have")
+    nodes, have = ("node", "has") if len(empty) == 1 else ("nodes", "have")
     return (
-        f"{said}; {', '.join(empty)} {stand} in for {owners}; that {they_have} no copy does not "
-        "mean that the key is missing"
+        f"{said}; fallback {nodes} {', '.join(empty)} (for {owners}) {have} no data for the key, "
+        "which does not prove that the key is absent"
     )
 
 
 def _none_from(silent: list[str]) -> str:
-    return f" (none from {', '.join(silent)})" if silent else ""
+    return f" (no response from {', '.join(silent)})" if silent else ""

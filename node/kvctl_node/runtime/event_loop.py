@@ -125,7 +125,7 @@ class EventLoop:
             continue
         mark_clean_stop(self._storage)
         self._storage.commit()
-        logger.info("stopped after %d turns", self.turns)
+        logger.info("stopped after %d event loop iterations", self.turns)
 
     def wait_ms(self) -> int:
         """How long the next poll may wait: until a timer.

@@ -63,7 +63,8 @@ class MachineFaults:
         wanted.validate()
         if wanted.dies_at and wanted.dies_at not in self._steps:
             raise InvalidRequestError(
-                f"there is no step {wanted.dies_at!r}.", hint=f"there are {', '.join(self._steps)}."
+                f"unknown crash point {wanted.dies_at!r}",
+                hint=f"use one of: {', '.join(self._steps)}",
             )
         answer = MachineFaultAnswer(self._hits)
         self._hits = 0

@@ -66,8 +66,8 @@ def check_hard_limit(needed: int, whom: str) -> None:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if 0 <= hard < needed:  # RLIM_INFINITY is negative
         raise OpenFilesError(
-            f"{whom} needs up to {needed} open files, and the system allows {hard}.",
-            hint=f"raise the hard limit of open files (ulimit -n) to {needed} or more.",
+            f"{whom} needs up to {needed} open files, but the system limit is {hard}",
+            hint=f"raise the hard limit on open files (`ulimit -n`) to at least {needed}",
         )
 
 

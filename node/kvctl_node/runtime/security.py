@@ -68,8 +68,8 @@ def create_keys(keys_dir: Path, names: Iterable[str]) -> None:
     for name in wanted:
         if not NAME_PATTERN.match(name) or name == CLIENT_KEY_NAME:
             raise ConfigError(
-                f"{name!r} cannot be the name of a node's key.",
-                hint=f"node names are lower case and not {CLIENT_KEY_NAME!r}.",
+                f"cannot create a key for invalid node name {name!r}",
+                hint=f"use a lower-case node name other than {CLIENT_KEY_NAME!r}",
             )
     try:
         keys_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -77,7 +77,7 @@ def create_keys(keys_dir: Path, names: Iterable[str]) -> None:
         for name in [*wanted, CLIENT_KEY_NAME]:
             _create_key(key_path(keys_dir, name))
     except OSError as error:
-        raise ConfigError(f"cannot create keys in {keys_dir}: {error.strerror}.") from error
+        raise ConfigError(f"cannot create keys in {keys_dir}: {error.strerror}") from error
 
 
 def _create_key(path: Path) -> None:
@@ -107,8 +107,8 @@ def load_key(path: Path) -> CurveKey:
     key = load_public_key(path)
     if not key.secret:
         raise ConfigError(
-            f"{path} holds no secret key.",
-            hint="only the process that owns a key has its secret half.",
+            f"{path} does not contain a secret key",
+            hint="use the key owner's copy of the file, which includes the secret key",
         )
     return key
 
@@ -121,19 +121,18 @@ def load_public_key(path: Path) -> CurveKey:
             document = file.read(KEY_FILE_BYTES_MAX)
     except OSError as error:
         raise ConfigError(
-            f"cannot read the key {path}: {error.strerror}.",
-            hint="keys are made when a cluster is first brought up; kvctl doctor --fix makes "
-            "lost ones anew.",
+            f"cannot read key file {path}: {error.strerror}",
+            hint="run `kvctl doctor --fix` to regenerate missing keys",
         ) from error
     exposed = stat.S_IMODE(mode) & 0o077
     try:
         key = _DECODER.decode(document)
     except UNREADABLE as error:
-        raise ConfigError(f"{path} is not a key file.") from error
+        raise ConfigError(f"{path} is not a valid key file") from error
     if exposed and key.secret:
         raise ConfigError(
-            f"the secret key {path} can be read or changed by other users.",
-            hint=f"chmod 600 {shlex.quote(str(path))}",
+            f"secret key file {path} is accessible to other users",
+            hint=f"run `chmod 600 {shlex.quote(str(path))}`",
         )
     _check_half(path, key.public)
     if key.secret:
@@ -147,7 +146,7 @@ def _check_half(path: Path, text: str) -> None:
         if len(text) != _Z85_KEY_CHARS or len(z85.decode(text.encode("ascii"))) != 32:
             raise ValueError("wrong length")
     except (ValueError, KeyError, struct.error) as error:
-        raise ConfigError(f"{path} does not hold a CURVE key in Z85.") from error
+        raise ConfigError(f"{path} does not contain a Z85-encoded CURVE key") from error
 
 
 def read_public_keys(keys_dir: Path) -> tuple[dict[bytes, str], list[ConfigError]]:
@@ -160,7 +159,7 @@ def read_public_keys(keys_dir: Path) -> tuple[dict[bytes, str], list[ConfigError
     try:
         paths = sorted(keys_dir.glob(f"*{KEY_SUFFIX}"))
     except OSError as error:
-        return owners, [ConfigError(f"cannot list {keys_dir}: {error.strerror}.")]
+        return owners, [ConfigError(f"cannot list {keys_dir}: {error.strerror}")]
     for path in paths:
         name = path.name.removesuffix(KEY_SUFFIX)
         if not NAME_PATTERN.match(name):

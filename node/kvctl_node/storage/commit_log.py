@@ -118,11 +118,9 @@ def read_log(database: Database, after: int) -> Iterator[tuple[int, int, bytes]]
     expected = after + 1
     for sequence, segment, checksum, batch in database.execute(_REPLAY, (after,)):
         if sequence != expected:
-            raise CorruptRecordError(f"The commit log has a gap before batch {sequence}.")
+            raise CorruptRecordError(f"the commit log has a gap before batch {sequence}")
         if not isinstance(batch, bytes) or _batch_checksum(segment, sequence, batch) != checksum:
-            raise CorruptRecordError(
-                f"Batch {sequence} of the commit log does not match its checksum."
-            )
+            raise CorruptRecordError(f"checksum mismatch in commit log batch {sequence}")
         yield sequence, segment, batch
         expected += 1
 
@@ -136,4 +134,4 @@ def decode_batch(batch: bytes, decoder: msgspec.msgpack.Decoder[Content]) -> Con
     try:
         return decoder.decode(batch)
     except msgspec.DecodeError as error:
-        raise CorruptRecordError(f"A commit log batch cannot be decoded: {error}.") from error
+        raise CorruptRecordError(f"cannot decode a commit log batch: {error}") from error

@@ -154,15 +154,15 @@ class Database:
         )
         if self.format not in formats and not is_new:
             raise DataFormatError(
-                f"{self.path} says data format {self.format}, and this kvctl reads format "
-                f"{FORMAT_VERSION}: another version of kvctl wrote it, or it is damaged.",
-                hint="run the kvctl that wrote it.",
+                f"{self.path} has data format {self.format}, but this version of kvctl reads "
+                f"format {FORMAT_VERSION}; the file is corrupt or was written by another version",
+                hint="use the version of kvctl that wrote the file",
             )
         verdict = self.execute("PRAGMA quick_check(1)").fetchone()[0]
         if verdict != "ok":
-            raise CorruptRecordError(f"{self.path} is damaged: {verdict.splitlines()[-1]}.")
+            raise CorruptRecordError(f"{self.path} is corrupt: {verdict.splitlines()[-1]}")
         if write_version > _WRITE_VERSION:
-            raise CorruptRecordError(f"{self.path} is damaged: its header forbids to write it.")
+            raise CorruptRecordError(f"{self.path} is corrupt: its header marks it as read-only")
         if is_new:
             schema = table_sql(_SCHEMA)
             self.connection.executescript(
@@ -227,14 +227,16 @@ def opening_error(
     if is_early and str(error).endswith(('near ",": syntax error', 'near "STRICT": syntax error')):
         needed = ".".join(map(str, STRICT_SINCE))
         return DataDirectoryError(
-            f"{path} was written with SQLite {needed} or later, and this Python has SQLite "
-            f"{sqlite3.sqlite_version}.",
-            hint=f"use a Python that has SQLite {needed} or later; nothing was changed.",
+            f"{path} was written with SQLite {needed} or later, but this Python has SQLite "
+            f"{sqlite3.sqlite_version}",
+            hint=f"use a Python build with SQLite {needed} or later; the data was not modified",
         )
     if isinstance(error, TypeError):
-        return CorruptRecordError(f"A value of a wrong type was found while opening {path}.")
+        return CorruptRecordError(
+            f"corruption detected while opening {path}: a value has the wrong type"
+        )
     if getattr(error, "sqlite_errorcode", sqlite3.SQLITE_ERROR) == sqlite3.SQLITE_ERROR:
-        return CorruptRecordError(f"Damage was found while opening {path}: {error}.")
+        return CorruptRecordError(f"corruption detected while opening {path}: {error}")
     return storage_error(error, f"opening {path}")
 
 
@@ -244,16 +246,17 @@ def storage_error(error: sqlite3.Error | UnicodeDecodeError | OSError, doing: st
     primary = code & 0xFF if isinstance(code, int) else None
     if primary == sqlite3.SQLITE_FULL:
         return StorageFullError(
-            f"The disk is full while {doing}.",
-            hint="free some disk space, then start the node again; nothing acknowledged is lost.",
+            f"ran out of disk space while {doing}",
+            hint="free some disk space, then restart the node; no acknowledged writes were lost",
         )
     if primary in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) or isinstance(
         error, UnicodeDecodeError
     ):
-        return CorruptRecordError(f"Damage was found while {doing}: {error}.")
+        return CorruptRecordError(f"corruption detected while {doing}: {error}")
     if primary in (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_BUSY):
         return DataDirectoryError(
-            f"The data directory is not usable while {doing}: {error}.",
-            hint="check its permissions, and that no other program has the files open.",
+            f"cannot access the data directory while {doing}: {error}",
+            hint="check the directory's permissions, and make sure no other program has its "
+            "files open",
         )
-    return StorageError(f"SQLite failed while {doing}: {error}.")
+    return StorageError(f"SQLite failed while {doing}: {error}")

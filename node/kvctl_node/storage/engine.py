@@ -125,7 +125,7 @@ class SqliteStorageEngine:
             directory.chmod(0o700)
         except OSError as error:
             raise DataDirectoryError(
-                f"The data directory {directory} cannot be created: {error.strerror}."
+                f"cannot create data directory {directory}: {error.strerror}"
             ) from error
         with ExitStack() as resources:
             resources.callback(os.close, lock_directory(directory))
@@ -149,7 +149,7 @@ class SqliteStorageEngine:
                 raise opening_error(error, directory) from error
             except OSError as error:
                 raise StorageError(
-                    f"The data directory {directory} is not usable: {error.strerror}."
+                    f"cannot access data directory {directory}: {error.strerror}"
                 ) from error
             engine._resources = resources.pop_all()
         return engine
@@ -163,7 +163,7 @@ class SqliteStorageEngine:
         for sequence, segment, entries in self._log.replay():
             if segment != self._active.segment:
                 if segment != self._active.segment + 1 or not self._active.entries:
-                    raise CorruptRecordError(f"The commit log has a gap before segment {segment}.")
+                    raise CorruptRecordError(f"the commit log has a gap before segment {segment}")
                 self._rotate(sequence - 1)
             for partition, key, record in entries:
                 self._active.put(partition, key, record)
@@ -174,8 +174,10 @@ class SqliteStorageEngine:
             self.set_metadata(PARTITIONS, str(partitions).encode())  # durable with the first turn
         elif int(made_with) != partitions:
             raise DataDirectoryError(
-                f"The data was written with {int(made_with)} partitions, not {partitions}.",
-                hint="the number of partitions is fixed for a cluster's life.",
+                f"the data was written with partitions = {int(made_with)}, but the configuration "
+                f"has {partitions}",
+                hint="restore the original setting; it cannot be changed after the cluster is "
+                "created",
             )
 
     # ------------------------------------------------------------ read path
@@ -249,7 +251,9 @@ class SqliteStorageEngine:
         if not (self._pending or notes):
             return
         if self._failed:
-            raise StorageError("An earlier commit failed; this engine cannot store any more.")
+            raise StorageError(
+                "the storage engine cannot accept writes because an earlier commit failed"
+            )
         on_step = self.on_step  # asked here: nearly always nobody wants to know
         if on_step is not None:
             on_step(CrashPoint.COMMIT_STARTED)
@@ -267,7 +271,7 @@ class SqliteStorageEngine:
                 self._is_synced = False
         except (sqlite3.Error, OSError) as error:
             self._failed = True
-            raise storage_error(error, "committing a turn") from error
+            raise storage_error(error, "writing to the commit log") from error
         if on_step is not None:
             on_step(CrashPoint.COMMITTED)
         self.mark.write(self._log.last_sequence)

@@ -23,7 +23,7 @@ class Metadata:
         self._values: dict[str, bytes] = {}
         for name, value, checksum in database.execute("SELECT name, value, checksum FROM metadata"):
             if not isinstance(value, bytes) or checksum_of(name, value) != checksum:
-                raise CorruptRecordError(f"The metadata value {name} does not match its checksum.")
+                raise CorruptRecordError(f"checksum mismatch in metadata value {name}")
             self._values[name] = value
 
     def get(self, name: str) -> bytes | None:

@@ -127,8 +127,8 @@ class ChangeRequests(msgspec.Struct, frozen=True):
         if version is not None:
             if version != plan.version:
                 raise InvalidRequestError(
-                    f"the plan {version} was made from another map than the one in force.",
-                    "look at the new plan, then apply that.",
+                    f"plan {version} is out of date: the topology has changed since it was created",
+                    "review the new plan, then apply it",
                 )
             if plan.alters:
                 self.agreement.ask_for(plan.first_map)
@@ -146,7 +146,7 @@ class ChangeRequests(msgspec.Struct, frozen=True):
         """The newest map, by which this node acts. Raises `UnavailableError`."""
         chain = self.agreement.chain
         if chain.in_force is None or chain.in_force is not chain.newest:
-            raise UnavailableError("the node is learning a newer map just now.", ASK_AGAIN)
+            raise UnavailableError("the node is switching to a newer topology", ASK_AGAIN)
         return chain.newest
 
     def _refuse_while_in_doubt(self, current: ClusterMap, request: ChangeRequest) -> None:
@@ -168,34 +168,41 @@ class ChangeRequests(msgspec.Struct, frozen=True):
         lost = {*current.lost, *given_up}
         gone = sorted(name for name in away - lost if members[name].center in centers)
         if gone:
-            hint = "start it first; `kvctl status` shows why."
+            hint = "start the stopped nodes first; run `kvctl status` to see their state"
             if set(gone) <= set(leaving):
-                hint = "start it, to hand over what it has; with --lost it is given up instead."
-            raise UnavailableError(f"{', '.join(gone)} cannot be reached.", hint)
+                hint = (
+                    "start the stopped nodes so that they can hand off their data, or use --lost "
+                    "to force-remove them"
+                )
+            raise UnavailableError(f"cannot reach {', '.join(gone)}", hint)
         if lost - set(leaving):
             raise UnavailableError(
-                f"{', '.join(sorted(lost))} is lost.", "remove or replace it first."
+                f"the cluster has nodes that are marked as lost: {', '.join(sorted(lost))}",
+                "remove or replace the lost nodes first",
             )
         if self.replica.unproven:
             raise UnavailableError(
-                f"{self.ring.name} is being rebuilt.", "`kvctl wait converged` waits for that."
+                f"{self.ring.name} is still rebuilding", "run `kvctl wait converged`, then retry"
             )
         if self.agreement.knows_new_disk and not given_up:
             raise UnavailableError(
-                "a member has a new disk, which has no vote yet.",
-                "ask again in a moment, with all nodes running; `kvctl node changes` names it.",
+                "a node has a new disk and cannot vote on membership changes yet",
+                "make sure all nodes are running and retry shortly; run `kvctl node changes` to "
+                "see which node is affected",
             )
 
     def _refuse_without_majority(self, voters: Sequence[str], there: Collection[str]) -> None:
         """Refuse if the members that can be reached could not decide."""
         if not can_decide(voters, there):
-            deciding = "where the majority is, members can change"
+            deciding = "make the change from the majority side of the network partition"
             if 2 * len(there) == len(voters):
-                deciding = f"of two halves, the one with {voters[0]} can change members"
+                deciding = (
+                    f"make the change from the side that includes {voters[0]}, which breaks the tie"
+                )
             raise UnavailableError(
-                f"a majority of all {len(voters)} members decides who belongs to the cluster, and "
-                f"{self.ring.name} reaches {len(there)} of them.",
-                f"{deciding}; data is served on both sides.",
+                f"membership changes require a majority of the {len(voters)} nodes, but "
+                f"{self.ring.name} can reach only {len(there)}",
+                f"{deciding}; both sides continue to serve data",
             )
 
     def _document(self, plan: Plan) -> PlanAnswer:
@@ -221,13 +228,14 @@ class ChangeRequests(msgspec.Struct, frozen=True):
         """Take the change under way back. Raises `InvalidRequestError` if it is too late."""
         current = self._acting_by()
         if not current.has_work:
-            raise InvalidRequestError("nothing changes among the members.")
+            raise InvalidRequestError("no membership change is in progress")
         if current.phase == Phase.SWITCHED:
             raise InvalidRequestError(
-                "reads have gone over to the new owners already, and there is no way back.",
-                "`kvctl node changes --watch` waits for the end; then ask for the opposite.",
+                "cannot cancel the membership change: reads have already switched to the new "
+                "replicas",
+                "wait for it to finish with `kvctl node changes --watch`, then reverse it",
             )
-        self.agreement.ask_for(cancel(current), gives_up="it was cancelled")
+        self.agreement.ask_for(cancel(current), gives_up="canceled on request")
         return self.on_changes(arguments, now)
 
     def on_lost(self, request: LostRequest, now: Instant) -> ChangesAnswer:
@@ -237,7 +245,8 @@ class ChangeRequests(msgspec.Struct, frozen=True):
         running = [name for name in request.names if self.liveness.can_reach(name)]
         if running:
             raise InvalidRequestError(
-                f"{', '.join(running)} is running.", "it can hand over what it has."
+                f"cannot mark a running node as lost: {', '.join(running)}",
+                "omit --lost so that the data is handed off first",
             )
         are_lost = all(current.by_name[name].lost for name in request.names)
         if are_lost and all(current.lists(*disk) for disk in request.new_disks.items()):
@@ -245,7 +254,7 @@ class ChangeRequests(msgspec.Struct, frozen=True):
         if request.force_from is None:
             self.agreement.ask_for(declare_lost(current, request.names))
         elif request.force_from != current.epoch:
-            raise UnavailableError("the node knows another map than the others.", ASK_AGAIN)
+            raise UnavailableError("the node's topology differs from that of its peers", ASK_AGAIN)
         else:
             self.agreement.force(force_lost(current, request.names, request.new_disks), now)
         return self.on_changes(request, now)
@@ -255,18 +264,18 @@ def _check_known(current: ClusterMap, names: Collection[str]) -> None:
     """Raises `InvalidRequestError` for names that are no members."""
     strangers = sorted(set(names) - current.by_name.keys())
     if strangers:
-        raise InvalidRequestError(f"{', '.join(strangers)} belongs to no member.")
+        raise InvalidRequestError(f"not a member of the cluster: {', '.join(strangers)}")
 
 
 def _joining(current: ClusterMap, new: NewMember, *, is_plan: bool) -> Server:
     """The entry of a server that joins. Raises `InvalidRequestError`."""
     if new.name in current.by_name:
-        raise InvalidRequestError(f"{new.name} is a member already.")
+        raise InvalidRequestError(f"{new.name} is already a member of the cluster")
     if new.uuid in current.removed:
         raise InvalidRequestError(
-            f"the disk of {new.name} belonged to a member that was removed.",
-            f"`kvctl wipe {new.name}` gives it an empty one.",
+            f"the disk of {new.name} belongs to a node that was removed from the cluster",
+            f"run `kvctl wipe {new.name}` to erase it",
         )
     if not new.uuid and not is_plan:
-        raise InvalidRequestError(f"the disk of {new.name} is not known.")
+        raise InvalidRequestError(f"cannot add {new.name}: its disk ID is unknown")
     return Server(**structs.asdict(new) | {"uuid": new.uuid or f"planned {new.name}"})

@@ -384,7 +384,7 @@ class Agreement:
         epoch, ballot = message.epoch, message.ballot
         reason = why_illegal(self.chain.newest, ClusterMap.from_document(message.document))
         if reason:
-            raise ProtocolError(f"The map of epoch {epoch} that was proposed is refused: {reason}.")
+            raise ProtocolError(f"rejected the proposed topology for epoch {epoch}: {reason}")
         if not self.acceptor.accept(ballot, message.document):
             self._answer(sender, MapOutbid(epoch, ballot, self.acceptor.vote.promised), now)
             return

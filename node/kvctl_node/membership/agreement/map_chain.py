@@ -62,7 +62,9 @@ class MapChain:
             return False
         is_next = epoch == newest.epoch + 1 and not self.is_guess
         if is_next and cluster_map.previous_hash != newest.hash:
-            raise ProtocolError(f"The map of epoch {epoch} follows another map than ours.")
+            raise ProtocolError(
+                f"the topology for epoch {epoch} does not extend the local topology history"
+            )
         self._keep(cluster_map)
         return True
 

@@ -67,7 +67,7 @@ def next_map(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Drivin
     driving = _next_step(current, reports)
     answering = {one.status.uuid for one in reports.values() if one.silent_s < STRAGGLER_GONE_S}
     if driving.proposal is not None and not is_quorum(driving.proposal, answering):
-        return Driving(None, ("too few of those who would vote then answer",))
+        return Driving(None, ("too few voters of the next topology are responding",))
     return driving
 
 
@@ -117,12 +117,15 @@ def _why_given_up(current: ClusterMap, reports: Mapping[str, MemberReport]) -> s
     """
     gone = [name for name in sorted(current.gainers) if reports[name].silent_s >= JOINER_GONE_S]
     if gone:
-        return f"no answer from {', '.join(gone)}"
+        return f"no response from {', '.join(gone)}"
     silent = {name for name, one in reports.items() if one.silent_s >= BLOCKING_GONE_S}
     for _, new, changes in current.moves[1:] or current.moves:
         if any(len(set(new.rows[one.partition]) - silent) < new.w for one in changes):
             names = ", ".join(sorted(silent))
-            return f"writes fail without {names}, silent for {BLOCKING_GONE_S:g} s"
+            return (
+                f"writes cannot reach their quorum without {names} (no response for "
+                f"{BLOCKING_GONE_S:g} s)"
+            )
     return ""
 
 
@@ -133,12 +136,12 @@ def _holding_the_switch(current: ClusterMap, reports: Mapping[str, MemberReport]
     }
     for name in sorted(current.gainers):
         if name not in whole:
-            yield f"{name} does not hold all that it gains"
+            yield f"{name} has not finished streaming its new ranges"
     for old, new, changes in current.moves:
         for change in changes:
             row = new.rows[change.partition]
             if is_thinner(old, new, change) and len(whole.intersection(row)) < new.w:
-                yield f"too few of {', '.join(row)} hold all that the others leave behind"
+                yield f"too few of {', '.join(row)} have caught up with the outgoing replicas"
 
 
 def _holding_the_finish(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Iterator[str]:
@@ -149,7 +152,7 @@ def _holding_the_finish(current: ClusterMap, reports: Mapping[str, MemberReport]
     for name, member in current.by_name.items():
         is_drained = name in lost or (name in passed and reports[name].status.drained)
         if member.standing == Standing.LEAVING and not is_drained:
-            yield f"{name} still has something to hand over"
+            yield f"{name} still has data to hand off"
 
 
 def _behind_the_fence(
@@ -165,8 +168,10 @@ def _behind_the_fence(
                 answering.update(behind)
             slow.update(name for name in behind if reports[name].silent_s < STRAGGLER_GONE_S)
     for name in sorted(answering | slow):
-        still = "still answers reads as before" if name in answering else "is about to follow"
-        yield f"{name} {still}"
+        if name in answering:
+            yield f"{name} still serves reads using the previous topology"
+        else:
+            yield f"{name} has not switched to the new topology yet"
 
 
 def _follows(current: ClusterMap, name: str, report: MemberReport) -> bool:

@@ -39,7 +39,7 @@ LEAF_SHIFT = WORD_BITS - LEAVES_PER_PARTITION.bit_length() + 1
 
 def partition_shift(partitions: int) -> int:
     """How far to shift the first hash word right to get a partition of `partitions`."""
-    assert partitions > 0 and partitions & (partitions - 1) == 0, "Q is a power of two"
+    assert partitions > 0 and partitions & (partitions - 1) == 0, "Q must be a power of two"
     return WORD_BITS + 1 - partitions.bit_length()
 
 

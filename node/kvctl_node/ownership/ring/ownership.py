@@ -43,9 +43,7 @@ def ownership(partition_map: PartitionMap, servers: Sequence[Server]) -> list[Ow
     center_of = {one.name: one.center for one in servers if one.name in partition_map.members}
     missing = set(partition_map.members) - center_of.keys()
     if missing:
-        raise ConfigError(
-            f"The ring has members of unknown capacity: {', '.join(sorted(missing))}."
-        )
+        raise ConfigError(f"the ring has nodes of unknown capacity: {', '.join(sorted(missing))}")
     centers = [center_of[name] for name in rows[0]]  # one after the other, alike in every row
     firsts = [centers.index(center) for center in dict.fromkeys(centers)]
     primaries = Counter(row[at] for row in rows for at in firsts)

@@ -70,10 +70,10 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
     def from_document(cls, document: bytes) -> PartitionMap:
         """The map a document describes. Raises `ProtocolError` if it is not exactly one map."""
         if document[:1] != bytes([FORMAT_VERSION]):
-            raise _invalid(f"its format version is not {FORMAT_VERSION}")
+            raise _invalid(f"format version is not {FORMAT_VERSION}")
         body, checksum = document[: -_CHECKSUM.size], document[-_CHECKSUM.size :]
         if checksum != _CHECKSUM.pack(mmh3.mmh3_32_uintdigest(body)):
-            raise _invalid("its checksum does not match")
+            raise _invalid("checksum mismatch")
         try:
             _, epoch, previous_hash, partition_bits, count, n_less_one = _HEADER.unpack_from(body)
             members, start = [], _HEADER.size
@@ -83,7 +83,7 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
                 start = end
             owners = decode_rows(body[start:], members, n_less_one + 1)
         except (struct.error, IndexError, UnicodeDecodeError) as error:
-            raise _invalid("it cannot be read") from error
+            raise _invalid("malformed data") from error
         is_sound = (
             (epoch > 1) == (previous_hash != NO_PREVIOUS)
             and epoch > 0
@@ -93,7 +93,7 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
             and all(len(set(row)) == n_less_one + 1 for row in set(owners))
         )
         if not is_sound:
-            raise _invalid("it contradicts itself")
+            raise _invalid("inconsistent contents")
         return cls(epoch, previous_hash, tuple(members), owners)
 
     def to_document(self) -> bytes:
@@ -172,4 +172,4 @@ def decode_rows(table: bytes, members: Sequence[str], n: int) -> tuple[Row, ...]
 
 
 def _invalid(reason: str) -> ProtocolError:
-    return ProtocolError(f"The partition map document is invalid: {reason}.")
+    return ProtocolError(f"invalid ring document: {reason}")

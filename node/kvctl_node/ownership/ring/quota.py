@@ -64,12 +64,12 @@ def entitlements(servers: Sequence[Server], *, partitions: int, n: int) -> Entit
     for server in servers:
         if not (math.isfinite(server.capacity) and server.capacity > 0):
             raise ConfigError(
-                f"The capacity of {server.name} must be positive, not {server.capacity}."
+                f"the capacity of {server.name} must be positive, not {server.capacity}"
             )
     if not 1 <= n <= len(servers):
         raise ConfigError(
-            f"N={n} replicas cannot be placed on {len(servers)} distinct servers.",
-            hint="choose N from 1 to the number of servers.",
+            f"replication factor N={n} must be between 1 and the number of nodes ({len(servers)})",
+            hint="change the replication factor or the number of nodes",
         )
     ordered = sorted(servers, key=attrgetter("name"))
     residents: dict[str | int, list[int]] = {}
@@ -108,7 +108,9 @@ def largest_remainder(dues: Sequence[Fraction], total: int) -> list[int]:
     rounded = [math.floor(due) for due in dues]
     missing = total - sum(rounded)
     by_remainder = sorted(range(len(dues)), key=lambda index: (rounded[index] - dues[index], index))
-    assert 0 <= missing <= len(dues), "the total lies between floors and ceilings"
+    assert 0 <= missing <= len(dues), (
+        "the total must lie between the sums of the floors and the ceilings"
+    )
     for index in by_remainder[:missing]:
         rounded[index] += 1
     return rounded
@@ -162,7 +164,7 @@ def _level(weights: Sequence[Fraction], amount: Fraction) -> Fraction:
         if level * weight <= 1:
             return level
         rest -= weight
-    raise AssertionError("a zone is never due more replicas than it has servers")
+    raise AssertionError("a zone cannot be assigned more replicas than it has nodes")
 
 
 def _round(dues: Sequence[Fraction], zones: Sequence[Sequence[int]], partitions: int) -> list[int]:

@@ -52,7 +52,7 @@ def spread(due: Entitlements, *, partitions: int, n: int) -> list[list[int]]:
         line.sort()
         order = [number for _, _, number in line]
         row = _under_points(order, remaining, partitions - partition, offset)
-        assert len(row) == n, "the line is N times as long as there are partitions left"
+        assert len(row) == n, "the line must be N times as long as the number of remaining ranges"
         for server in row:
             remaining[server] -= 1
         rows.append(row)

@@ -117,7 +117,7 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
             raise _invalid(str(error)) from error
         fields = structs.asdict(found)
         if fields.pop("version") != FORMAT_VERSION:
-            raise _invalid(f"its format version is {found.version}, not {FORMAT_VERSION}")
+            raise _invalid(f"format version is {found.version}, expected {FORMAT_VERSION}")
         names = [member.name for member in found.members]
         fields["old"] = _placement_of(found.old, names)
         fields["new"] = _placement_of(found.new, names) if found.new else None
@@ -129,7 +129,7 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
         if contradiction:
             raise _invalid(contradiction)
         if cluster_map.document != document:
-            raise _invalid("it is not in the canonical form")
+            raise _invalid("encoding is not canonical")
         return cluster_map
 
     @cached_property
@@ -222,19 +222,19 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
         ):
             is_first = previous == NO_PREVIOUS
             if epoch < 1 or len(previous) != len(NO_PREVIOUS) or is_first != (epoch == 1):
-                yield f"epoch {epoch} and its previous hash contradict each other"
+                yield f"epoch {epoch} is inconsistent with its previous hash"
         names = [member.name for member in self.members]
         disks = {*self.removed, *(member.uuid for member in self.members)}
         if names != sorted(set(names)):
-            yield "members are not distinct and in order"
+            yield "members are not unique and sorted"
         if len(disks) != len(self.removed) + len(names) or "" in disks:
-            yield "each member has a disk of its own, and none that was removed"
+            yield "a member's disk ID is missing, duplicated or belongs to a removed node"
         if not self.voters:
-            yield "nobody votes"
+            yield "no member is a voter"
         if len(self.centers) not in (0, len(names)):
-            yield "some members have a data center, and some have none"
+            yield "only some of the members are assigned to a data center"
         if (self.new is None) != (self.phase == Phase.STABLE):
-            yield "there are new rows just while something moves"
+            yield "pending replicas must exist if and only if a membership change is in progress"
         for placement in self.written:
             yield from self._contradictions_of(placement, frozenset(names))
         if self.goal is not None:
@@ -244,9 +244,9 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
     def _contradictions_of(self, placement: Placement, owners: frozenset[str]) -> Iterator[str]:
         yield from placement.contradictions(owners)
         if len(placement.rows) != len(self.old.rows):
-            yield "the number of partitions never changes"
+            yield "the number of token ranges has changed"
         if len({tuple(map(self.centers.get, row)) for row in frozenset(placement.rows)}) > 1:
-            yield "rows differ in how many owners they have in each data center"
+            yield "replica sets differ in their number of replicas per data center"
 
 
 def is_quorum(cluster_map: ClusterMap, uuids: Collection[str]) -> bool:
@@ -295,13 +295,13 @@ _decoder = msgspec.msgpack.Decoder(_Document)
 def _placement_of(tables: tuple[_Table, ...], names: Sequence[str]) -> Placement:
     """The only placement in a list."""
     if len(tables) != 1 or tables[0].unused:
-        raise _invalid("it has no single placement")
+        raise _invalid("expected exactly one placement")
     [table] = tables
     try:
         return Placement(table.r, table.w, decode_rows(table.owners, names, table.n))
     except (IndexError, ValueError) as error:
-        raise _invalid("a table of owners is out of its range") from error
+        raise _invalid("a replica table entry is out of range") from error
 
 
 def _invalid(reason: str) -> ProtocolError:
-    return ProtocolError(f"The cluster map document is invalid: {reason}.")
+    return ProtocolError(f"invalid topology document: {reason}")

@@ -68,15 +68,15 @@ class Placement(msgspec.Struct, frozen=True):
     def contradictions(self, members: frozenset[str]) -> Iterator[str]:
         """What is wrong with the placement, if only `members` may own anything."""
         if not self.rows:
-            yield "there are no partitions"
+            yield "the placement has no token ranges"
             return
         if not (1 <= self.r <= self.n and 1 <= self.w <= self.n):
-            yield "R and W are from 1 to N"
+            yield "R and W must be between 1 and N"
         for row in frozenset(self.rows):
             if len(row) != self.n or len(frozenset(row)) != self.n:
-                yield f"a partition does not have {self.n} distinct owners"
+                yield f"a token range does not have {self.n} distinct replicas"
             if not members.issuperset(row):
-                yield "somebody owns a partition who must not"
+                yield "a token range is assigned to an ineligible node"
 
 
 class Move(NamedTuple):

@@ -70,8 +70,8 @@ def make_plan(
     """
     if current.has_work:
         raise ConfigError(
-            "the members are changing already.",
-            hint="wait until that change is through, or cancel it.",
+            "another membership change is already in progress",
+            hint="wait for that change to finish, or cancel it",
         )
     goal = Goal.of(servers, _wanted_placement(current, servers, quorum))
     joiners = [one for one in servers if one.name not in current.by_name]
@@ -92,9 +92,10 @@ def _wanted_placement(
     for center in wanted.keys() - members.keys():
         raise no_such_center(center, tuple(dict.fromkeys(current.centers.values())))
     for center in members.keys() - wanted.keys():
+        emptied = f"data center {center}" if center else "the cluster"
         raise ConfigError(
-            f"{center or 'the cluster'} would have no node left.",
-            hint="a data center keeps one node at least.",
+            f"cannot remove the last node of {emptied}",
+            hint="keep at least one node in each data center",
         )
     replicas = {
         center: part.n if quorum else _n_of(part.n, members[center], wanted[center])

@@ -87,7 +87,9 @@ def finish(current: ClusterMap) -> ClusterMap:
     The goal stays on the map until it is reached; then its servers are what it says of them.
     """
     new, goal = current.new, current.goal
-    assert new is not None and goal is not None, "a switched map has new rows and a goal"
+    assert new is not None and goal is not None, (
+        "a switched topology must have pending replicas and a goal"
+    )
     members = _without(current, Standing.LEAVING)
     if new == goal.placement:
         wanted = {server.name: server for server in goal.servers}
@@ -145,10 +147,10 @@ def why_illegal(current: ClusterMap, proposed: ClusterMap) -> str:
     if proposed.epoch != current.epoch + 1:
         return f"epoch {proposed.epoch} does not follow {current.epoch}"
     if proposed.previous_hash != current.hash:
-        return "it was made from another map"
+        return "it is based on a different topology"
     if any(proposed == candidate for candidate in _successors(current, proposed)):
         return next(proposed.contradictions(), "")
-    return f"no step leads from {current.phase.name} to it"
+    return f"it is not a valid transition from phase {current.phase.name}"
 
 
 def _successors(current: ClusterMap, proposed: ClusterMap) -> Iterator[ClusterMap]:

@@ -62,7 +62,7 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
         try:
             level = MerkleLevel(message.level)
         except ValueError as error:
-            raise ProtocolError(f"{message.level} is no level of a Merkle tree.") from error
+            raise ProtocolError(f"invalid Merkle tree level {message.level}") from error
         if message.closing:
             unproven = tuple(sorted(self._unproven_of(pair)))
             reaped_ms = reaped_through_ms(self.replica.storage)
@@ -70,7 +70,7 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
             self.outbox.send(sender, reply)
             return
         if len(message.hashes) != HASH_BYTES * len(pair.children(level, message.parents)):
-            raise ProtocolError("the hashes do not fit the tree of this pair.")
+            raise ProtocolError("the number of hashes does not match the shared Merkle tree")
         differing = pair.differing(level, message.parents, message.hashes)
         if level is MerkleLevel.PARTITION:
             # What this node cannot read it repairs as the asker, key by key.
@@ -93,7 +93,7 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
         elif message.partition in self.pair_with(sender).partitions:
             ours, end = self._page(message)
         else:
-            raise ProtocolError("a partition that is not shared cannot be compared.")
+            raise ProtocolError("cannot compare a token range that the two nodes do not share")
         differing: list[tuple[bytes, bytes]] = []
         copies: list[SentCopy] = []
         for key in {**theirs, **ours}:

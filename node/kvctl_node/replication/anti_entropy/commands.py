@@ -80,8 +80,8 @@ class AntiEntropyCommands:
         peer, partition = self._peer_named(arguments.peer), arguments.partition
         if partition is not None and partition not in self._schedule.pair_with(peer).partitions:
             raise InvalidRequestError(
-                f"{self._ring.name} and {peer} do not both own partition {partition}.",
-                hint="`kvctl where KEY` names the partition of a key and its owners.",
+                f"{self._ring.name} and {peer} are not both replicas of range {partition}",
+                hint="run `kvctl where KEY` to see a key's token range and replicas",
             )
         return CompareStarted(self._schedule.command(peer, CompareMode.READ_ONLY, now, partition))
 
@@ -103,9 +103,11 @@ class AntiEntropyCommands:
         """The hashes of a level, below some parents. Raises `InvalidRequestError`."""
         pair = self._pair_named(arguments.peer)
         if arguments.level not in tuple(MerkleLevel):
-            raise InvalidRequestError(f"{arguments.level} is no level of a Merkle tree.")
+            raise InvalidRequestError(f"invalid Merkle tree level {arguments.level}")
         if len(arguments.parents) > PARENTS_MAX:
-            raise InvalidRequestError(f"at most {PARENTS_MAX} parents can be asked for at once.")
+            raise InvalidRequestError(
+                f"too many parent hashes requested (the limit is {PARENTS_MAX})"
+            )
         if not pair.ready:
             return HashesAnswer(ready=False)
         level = MerkleLevel(arguments.level)
@@ -120,13 +122,13 @@ class AntiEntropyCommands:
         pair = self._pair_named(arguments.peer)
         partition, leaf = divmod(arguments.leaf, LEAVES_PER_PARTITION)
         if partition not in pair.partitions:
-            raise InvalidRequestError(f"the pair does not share partition {partition}.")
+            raise InvalidRequestError(f"the two nodes are not both replicas of range {partition}")
         try:
             held, end = list_keys(self._replica.storage, partition, 1 << leaf, arguments.start)
         except CorruptRecordError as error:
             raise InvalidRequestError(
-                f"partition {partition} cannot be read: {error.message}",
-                hint="kvctl repair mends it from the other replicas.",
+                f"cannot read range {partition}: {error.message}",
+                hint="run `kvctl repair` to restore it from the other replicas",
             ) from error
         keys = tuple(_described(key, record) for key, record in held.items())
         return KeysAnswer(keys=keys, next=end)
@@ -138,7 +140,7 @@ class AntiEntropyCommands:
         if name not in self._ring.peers():
             known = ", ".join(self._ring.peers())
             raise InvalidRequestError(
-                f"{name!r} is no peer of {self._ring.name}.", hint=f"its peers are {known}."
+                f"{name!r} is not a peer of {self._ring.name}", hint=f"use one of: {known}"
             )
         return name
 

@@ -287,7 +287,7 @@ class Comparison:
             message = RepairKeys(self._here.outbox.next_id(), tuple(parcel.copies), 0)
             [reply] = yield from self._ask([message], RepairKeysReply)
             if reply.state == MerkleState.REFUSED:
-                raise _EndedEarlyError(f"{self.plan.peer} takes no writes")
+                raise _EndedEarlyError(f"{self.plan.peer} is not accepting writes")
             asked = [waiting.popleft() for _ in parcel.copies]
             sent.update(asked)
             waiting.extend(key for key in reply.deferred if key in sent)
@@ -300,7 +300,7 @@ class Comparison:
     def _merge(self, copies: Sequence[SentCopy]) -> set[bytes]:
         """Take the peer's copies; returns the keys of which that changed ours."""
         if copies and not self._storage.accepts_writes():
-            raise _EndedEarlyError(f"{self._here.ring.name} takes no writes")
+            raise _EndedEarlyError(f"{self._here.ring.name} is not accepting writes")
         return merge_copies(self._here.replica, self._here.ring.map, copies)
 
     def _readable(self, key: bytes) -> Record | None:
@@ -333,7 +333,7 @@ class Comparison:
                 if reply.state == MerkleState.READY:
                     self._reason = ""
                     return reply
-            self._reason = f"the tree of {whose} is being built"
+            self._reason = f"{whose} is still building its Merkle tree"
             yield self._talk.now.monotonic_s + BUILDING_RETRY_S
         raise _EndedEarlyError(self._reason)
 
@@ -345,7 +345,7 @@ class Comparison:
             while talk.now.monotonic_s < rate.free_s:
                 yield rate.free_s
             if not self._here.liveness.can_reach(peer):
-                raise _EndedEarlyError(f"{peer} cannot be reached")
+                raise _EndedEarlyError(f"{peer} is unreachable")
             asked_s = talk.now.monotonic_s
             deadline_ms = talk.now.wall_ms + self._here.config.timing.replica_timeout_ms
             asked: list[Q] = [
@@ -371,7 +371,7 @@ class Comparison:
                 return [answers[one.id] for one in questions]
             # Until the last answer comes, keys of these copies may be deleted and forgotten.
             answers = {number: _without_copies(one) for number, one in answers.items()}
-        raise _EndedEarlyError(f"{peer} does not answer")
+        raise _EndedEarlyError(f"{peer} is not responding")
 
 
 def _without_copies(answer: A) -> A:

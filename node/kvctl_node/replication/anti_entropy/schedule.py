@@ -240,7 +240,7 @@ class AntiEntropy:
 
     def _begin(self, plan: ComparisonPlan, now: Instant) -> int:
         """Start a comparison in place of any other with this peer; returns its session."""
-        self._interrupt(plan.peer, "a more urgent one took its place", now)
+        self._interrupt(plan.peer, "preempted by a higher-priority repair", now)
         comparison = Comparison(self._here, plan, self.pair_with(plan.peer))
         self._running[plan.peer] = comparison
         comparison.on_tick(now)

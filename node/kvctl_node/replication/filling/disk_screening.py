@@ -140,7 +140,10 @@ class DiskScreening:
 
     def fill_in(self, snapshot: NodeSnapshot) -> None:
         """Say in a snapshot of the node what is under way, and what was dropped."""
-        waits = "it serves nothing before other owners said which of its keys were deleted since"
+        waits = (
+            "stale-disk check in progress: the node serves no data until other replicas confirm "
+            "which of its keys were deleted"
+        )
         snapshot.screening = waits if self.active else ""
         snapshot.forgotten_copies_dropped = self.dropped
 
@@ -246,7 +249,8 @@ class DiskScreening:
             self._outbox.record(
                 "forgotten_copies_dropped",
                 count=dropped,
-                reason="their keys were deleted and forgotten since this disk was current",
+                reason="the keys were deleted and their tombstones garbage-collected while this "
+                "disk was out of date",
             )
 
     def _trust(self) -> None:

@@ -90,12 +90,15 @@ class Quarantine:
     def _consider(self, holes: frozenset[int]) -> None:
         owned = holes.intersection(self._ring.map.partitions_of(self._ring.name))
         if owned and self._ring.map.n == 1:
-            self._keep("its keys have no other owners")
+            self._keep("the affected keys have no other replicas")
             return
         to_fill = owned | (holes & self._ring.gained)
         missing = self._missing_co_owners(to_fill)
         if missing:
-            self._keep(f"too few owners of its keys can be reached: {', '.join(missing)} cannot")
+            self._keep(
+                "too few replicas of the affected keys are reachable (unreachable: "
+                f"{', '.join(missing)})"
+            )
             return
         self.kept_because = ""
         self._given_up = holes

@@ -233,12 +233,14 @@ class Replica:
         limits = self.limits
         if siblings <= limits.siblings_max and size_bytes <= limits.record_bytes_max:
             return
-        hint = "kvctl resolve KEY shows them; settle them first."
+        hint = "run `kvctl resolve KEY` to review and resolve the siblings, then retry"
         if siblings > limits.siblings_max:
-            raise OverloadedError(f"the key already has {siblings - 1} siblings.", hint=hint)
+            raise OverloadedError(
+                f"too many siblings: the key already has {siblings - 1}", hint=hint
+            )
         raise OverloadedError(
-            f"the key's {siblings} siblings would have {size_bytes} bytes; "
-            f"the limit is {limits.record_bytes_max}.",
+            f"the key's {siblings} siblings would total {size_bytes} bytes (the limit is "
+            f"{limits.record_bytes_max})",
             hint=hint,
         )
 

@@ -88,7 +88,7 @@ class ReplicaService:
         if self._refuses_puts(sender, message, now):
             return
         if stands_for and not self._handoff.has_room():
-            self.refuse(sender, message.id, FailureKind.OVERLOADED, "has no room for hints")
+            self.refuse(sender, message.id, FailureKind.OVERLOADED, "hint storage is full")
             return
         partition = self._ring.map.partition_of(key)
         put = (key, message.content, message.recent, message.base, message.base_recent)
@@ -160,10 +160,10 @@ class ReplicaService:
         """Whether nothing may be stored now; whoever asked is told."""
         if self._clock.is_over(message.deadline_ms, now):
             self.stale_requests += len(message.puts) if type(message) is ReplicaPuts else 1
-            self.refuse(sender, message.id, FailureKind.UNAVAILABLE, "past its deadline")
+            self.refuse(sender, message.id, FailureKind.UNAVAILABLE, "deadline exceeded")
             return True
         if not self._storage.accepts_writes():
-            self.refuse(sender, message.id, FailureKind.OVERLOADED, "takes no writes")
+            self.refuse(sender, message.id, FailureKind.OVERLOADED, "not accepting writes")
             return True
         return False
 
@@ -253,7 +253,7 @@ class ReplicaService:
         try:
             self._outbox.send(sender, read_range(self._replica, message))
         except CorruptRecordError:
-            self.refuse(sender, message.id, FailureKind.UNAVAILABLE, "has damaged records")
+            self.refuse(sender, message.id, FailureKind.UNAVAILABLE, "corrupt records")
 
 
 def testimony_of(record: Record | None, *, counts: bool) -> Testimony:

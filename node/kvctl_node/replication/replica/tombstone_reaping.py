@@ -226,7 +226,7 @@ class TombstoneReaping:
             gone = False
             if self._ring.name in self._owners_of(one.key) and self._is_clear(one):
                 record = self._storage.get(partition, one.key)
-                assert record is not None, "a primary is clear only with a copy"
+                assert record is not None, "a primary replica that is clear must hold the record"
                 # Whatever was ordered: nothing but an old tombstone is ever dropped.
                 if is_forgettable(decode_object(record.content), now, grace_ms):
                     self._replica.forget(partition, one.key)

@@ -80,7 +80,7 @@ class GetCoordinator(RequestCoordinator):
     def start(self, now: Instant) -> None:
         here, request, slots = self.here, self._request, self._slots
         if self._r > len(slots.by_node):
-            why = f"{who_is_there(slots)}, R={self._r} are needed."
+            why = f"read quorum not met: {who_is_there(slots)}, R={self._r} required"
             self.fail(FailureKind.UNAVAILABLE, why, WHO_IS_AWAY)
             return
         needed = self._r if request.repair != _BLOCKING else self._answers_to_vouch()
@@ -178,17 +178,20 @@ class GetCoordinator(RequestCoordinator):
         return max(self._r, self._slots.size - self._r + 1)
 
     def _fail(self) -> None:
-        message = f"{why_too_few(self._quorum, self._slots, self.here.liveness, self._r)}."
+        message = (
+            "read quorum not met: "
+            f"{why_too_few(self._quorum, self._slots, self.here.liveness, self._r)}"
+        )
         hint = WHO_IS_AWAY
         unproven = self._unproven()
         if unproven:
             message = (
-                f"fewer than R={self._r} replicas can vouch for the key; "
-                f"{', '.join(unproven)} cannot: rebuilding, or the record is damaged."
+                f"read quorum not met: fewer than R={self._r} replicas have authoritative data "
+                f"for the key (rebuilding or corrupt: {', '.join(unproven)})"
             )
             hint = (
-                "the rebuilding needs more owners of the key. `kvctl status` shows which are down: "
-                "`kvctl start NODE`, or `kvctl wipe NODE` if its disk is lost."
+                "rebuilding needs more replicas online; find the down nodes with `kvctl status`, "
+                "then run `kvctl start NODE`, or `kvctl wipe NODE` if the node's disk is lost"
             )
         self.answer(Failed(self.origin.request_id, FailureKind.UNAVAILABLE, message, hint))
 

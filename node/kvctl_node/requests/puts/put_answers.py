@@ -99,17 +99,19 @@ def too_few_reachable(request_id: int, slots: Slots, w: int) -> Failed:
         return Failed(
             request_id,
             FailureKind.UNAVAILABLE,
-            f"{who_is_there(reads)}, {what_is_needed(reads, 'W', w)}; nothing was stored.",
+            f"write quorum not met: {who_is_there(reads)}, {what_is_needed(reads, 'W', w)}; "
+            "nothing was stored",
             WHO_IS_AWAY,
         )
     short = next(one for one in slots.other_row if one.is_short)
-    there = f" in the data center {short.center}" if short.center else ""
+    there = f" in data center {short.center}" if short.center else ""
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
-        f"the key's partition is moving, and {len(short.nodes)} of the {short.needed} other owners "
-        f"that are needed{there} can be reached; nothing was stored.",
-        "`kvctl node changes` shows what is under way.",
+        "write quorum not met: the key's range is moving, so the write needs a quorum of both the "
+        f"old and the new replicas, and one set has only {len(short.nodes)} of {short.needed} "
+        f"required replicas reachable{there}; nothing was stored",
+        "run `kvctl node changes` to see the membership change in progress",
     )
 
 
@@ -118,8 +120,8 @@ def takes_no_writes(request_id: int, node: str) -> Failed:
     return Failed(
         request_id,
         FailureKind.OVERLOADED,
-        f"{node} takes no writes: its disk is full or its memory is at its limit.",
-        "free disk space, or try again in a moment.",
+        f"{node} is not accepting writes: its disk is full or its memtables are at their limit",
+        "free some disk space, or retry shortly",
     )
 
 
@@ -128,9 +130,9 @@ def read_in_vain(request_id: int, reads: Quorum) -> Failed:
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
-        f"{len(reads.acked)} of R={reads.needed} replicas answered the read before the write"
-        f"{who_is_silent(reads)}; nothing was stored.",
-        f"{WHO_IS_AWAY} A put with --blind does not read first, and may leave siblings.",
+        f"cannot read the key before overwriting it: {len(reads.acked)} of R={reads.needed} "
+        f"required replicas responded{who_is_silent(reads)}; nothing was stored",
+        f"{WHO_IS_AWAY}; use --blind to write without reading first, which may create siblings",
     )
 
 
@@ -139,21 +141,24 @@ def earlier_attempt_hidden(request_id: int) -> Failed:
     return Failed(
         request_id,
         FailureKind.INDETERMINATE,
-        "too many later writes to the key hide whether an earlier attempt was applied.",
-        "read the key to see what it holds.",
+        "cannot determine whether an earlier attempt was applied: the key has been written too "
+        "many times since",
+        "read the key to check its current value",
     )
 
 
 def too_few_acknowledged(request_id: int, stored: Quorum, w: int) -> Failed:
     """The value is stored somewhere and will spread."""
-    said = f"{stored.filled} of W={w} replicas acknowledged"
+    said = f"{stored.filled} of W={w} required replicas acknowledged"
     if short := stored.short_centers():
         said = ", ".join(
-            f"{acked} of {size} replicas in the data center {name} acknowledged"
+            f"{acked} of {size} replicas in data center {name} acknowledged"
             for name, (acked, size) in short.items()
         )
-        said += ", a majority is needed there"
-    return _indeterminate(request_id, f"{said}; the value may or may not be read later.")
+        said += ", majority required"
+    return _indeterminate(
+        request_id, f"write quorum not met: {said}; the write may still take effect"
+    )
 
 
 def too_few_witnesses(request_id: int, reads: Quorum) -> Failed:
@@ -161,8 +166,8 @@ def too_few_witnesses(request_id: int, reads: Quorum) -> Failed:
     few said what they held."""
     return _indeterminate(
         request_id,
-        f"{len(reads.acked)} of R={reads.needed} replicas could say what the value replaces; "
-        "it is stored, and older versions may stay beside it.",
+        "the value was stored, but older versions may remain as siblings: only "
+        f"{len(reads.acked)} of R={reads.needed} required replicas reported their versions",
     )
 
 
@@ -171,8 +176,8 @@ def not_replaced(request_id: int) -> Failed:
     or no disk for the second round, or it could have none (`older_versions`)."""
     return _indeterminate(
         request_id,
-        "the value is stored, but the other versions that were found could not be replaced: "
-        "they may stay beside it.",
+        "the value was stored, but the existing versions could not be replaced and may remain as "
+        "siblings",
     )
 
 

@@ -78,11 +78,14 @@ class FaultControl:
         wanted.validate()
         fault = wanted.at(self._node)
         if not fault.links:
-            raise InvalidRequestError(f"the fault {fault.id} has no link from or to {self._node}.")
+            raise InvalidRequestError(
+                f"fault {fault.id} does not affect any link to or from {self._node}"
+            )
         others = [one for one in self._faults.reports() if one.id != fault.id]
         if len(others) >= FAULTS_MAX:
             raise InvalidRequestError(
-                f"{self._node} already has {FAULTS_MAX} faults.", hint="kvctl heal lifts them."
+                f"{self._node} already has the maximum of {FAULTS_MAX} faults",
+                hint="run `kvctl heal` to remove them",
             )
         faults = self._counted([*others, fault])
         self._save(faults)
@@ -96,7 +99,9 @@ class FaultControl:
         """
         left = [one for one in self._faults.reports() if arguments.id not in ("", one.id)]
         lifted = self._put_in_force(left, "command")
-        self._save(left, hint="the faults are lifted, and would be back after a restart.")
+        self._save(
+            left, hint="heal the faults again; they are inactive but would return after a restart"
+        )
         return LiftedAnswer(lifted)
 
     def on_list_command(self, arguments: NoArguments, now: Instant) -> FaultsAnswer:
@@ -139,11 +144,13 @@ class FaultControl:
         except FileNotFoundError:
             return ()
         except OSError as error:
-            logger.warning("%s cannot be read: %s", self._path.name, error.strerror)
+            logger.warning("cannot read %s: %s", self._path.name, error.strerror)
             return ()
         except InvalidRequestError as error:
             aside = self._path.with_suffix(".damaged")
-            logger.warning("%s is put aside as %s: %s", self._path.name, aside.name, error.message)
+            logger.warning(
+                "renamed unreadable %s to %s: %s", self._path.name, aside.name, error.message
+            )
             self._path.replace(aside)
             self._stamp = None
             return ()
@@ -158,7 +165,7 @@ class FaultControl:
             else:
                 self._path.unlink(missing_ok=True)
         except OSError as error:
-            message = f"{self._path.name} cannot be written: {error.strerror}."
+            message = f"cannot write {self._path.name}: {error.strerror}"
             raise StorageError(message, hint) from error
         self._stamp = _stamp_of(self._path)
 

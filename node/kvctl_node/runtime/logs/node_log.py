@@ -37,7 +37,7 @@ class RepeatFilter(logging.Filter):
             self._interval, self._seen = interval, Counter()
         self._seen[template] += 1
         if self._seen[template] == REPEATS_MAX:
-            record.msg = f"{template} (more like this are left out for a while)"
+            record.msg = f"{template} (similar messages are temporarily suppressed)"
         return self._seen[template] <= REPEATS_MAX
 
 

@@ -54,7 +54,7 @@ class RotatingFile:
         try:
             self.append(lines)
         except OSError as error:
-            logger.warning("%s could not be written: %s", self._path.name, error.strerror)
+            logger.warning("cannot write %s: %s", self._path.name, error.strerror)
 
     def close(self) -> None:
         """Release the file; idempotent."""

@@ -77,7 +77,7 @@ class Authenticator:
         owner = self._admitted(request)
         if owner is None:
             self.refused += 1
-            logger.warning("refused a connection: its key is not on the allow-list")
+            logger.warning("rejected a connection: its public key is not in the allowlist")
             return [ZAP_VERSION, request_id, b"400", b"unknown key", b"", b""]
         self.accepted += 1
         return [ZAP_VERSION, request_id, b"200", b"OK", owner.encode("ascii"), b""]
@@ -106,4 +106,4 @@ class Authenticator:
         self._read_at_s = self._clock.now().monotonic_s
         self._owners, unreadable = read_public_keys(self._keys_dir)
         for error in unreadable:
-            logger.warning("left a key file out of the allow-list: %s", error.message)
+            logger.warning("skipped a key file while loading the allowlist: %s", error.message)

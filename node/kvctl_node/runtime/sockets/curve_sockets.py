@@ -77,18 +77,18 @@ def bind(socket: zmq.Socket[bytes], endpoint: str, node: str) -> None:
     port = endpoint.rpartition(":")[2]
     if port == "0":
         raise ConfigError(
-            f"{node} has no port in the cluster's configuration.",
-            hint="ports are chosen when the cluster is brought up.",
+            f"{node} has no port in the cluster configuration",
+            hint="start the cluster with `kvctl up`, which assigns the ports",
         )
     try:
         socket.bind(endpoint)
     except zmq.ZMQError as error:
         if error.errno == zmq.EADDRINUSE:
             raise PortTakenError(
-                f"port {port} of {node} is taken by another process.",
-                hint="stop that process, or let the cluster choose other ports.",
+                f"port {port} of {node} is in use by another process",
+                hint="stop that process, or let kvctl assign different ports",
             ) from error
-        raise ConfigError(f"{node} cannot listen on {endpoint}: {error.strerror}.") from error
+        raise ConfigError(f"{node} cannot listen on {endpoint}: {error.strerror}") from error
 
 
 def sender(socket: zmq.Socket[bytes]) -> Callable[[bytes, int], object]:

@@ -83,7 +83,7 @@ class PeerLink:
                 self._interrupted = False
             else:
                 self.broken = True
-                logger.warning("the handshake with %s failed", self.peer)
+                logger.warning("handshake with %s failed", self.peer)
 
     def close(self) -> None:
         """Close both sockets; frames already queued may linger for a moment."""
@@ -153,7 +153,7 @@ class PeerLinks:
             try:
                 self._connect(spec)
             except ConfigError as error:
-                logger.warning("no link to %s yet: %s", name, error.message)
+                logger.warning("cannot connect to %s yet: %s", name, error.message)
                 self._settled = None
         for name in self.by_peer.keys() - wanted.keys():
             if self.by_peer[name].connected:

@@ -122,7 +122,7 @@ class Inbox(Generic[_Taken]):
         """Skip the parts nobody asked for, so that the next read begins a message."""
         while self._socket.getsockopt(zmq.RCVMORE):
             self._socket.recv(zmq.NOBLOCK)
-        return MalformedFrameError("multipart", "a message of more than one part.")
+        return MalformedFrameError("multipart", "multipart messages are not supported")
 
 
 def split_into_frames(
@@ -144,7 +144,9 @@ def split_into_frames(
             if len(data) <= limits.message_bytes_max:
                 return [(messages, data)]
             traffic.dropped["oversized"] += 1
-            logger.error("dropped a message of %d bytes: over the frame limit", len(data))
+            logger.error(
+                "dropped a message of %d bytes: it exceeds the frame size limit", len(data)
+            )
             return []
     middle = len(messages) // 2
     return [

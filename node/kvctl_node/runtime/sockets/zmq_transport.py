@@ -162,7 +162,7 @@ class ZmqTransport:
         owner = part.get("User-Id")
         if frame.sender != owner:
             raise MalformedFrameError(
-                "impostor", f"a frame in the name of {frame.sender!r} came from {owner}."
+                "impostor", f"frame claims to be from {frame.sender!r} but was sent by {owner}"
             )
         return frame, len(frame.messages)
 

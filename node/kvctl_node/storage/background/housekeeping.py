@@ -107,7 +107,7 @@ class Housekeeping:
         if self.threads.deliver_next():
             return True
         if self._log.has_garbage:
-            return self.threads.attempt("emptying the log", self._delete_from_log)
+            return self.threads.attempt("commit log cleanup", self._delete_from_log)
         return False
 
     def _delete_from_log(self) -> None:
@@ -203,7 +203,9 @@ class Housekeeping:
         """Background: merge tables, if there is room for the new one beside them."""
         needed_bytes = sum(table.description.file_bytes for table in run)
         if self._free_bytes() - self._config.disk_reserve_bytes < needed_bytes:
-            raise StorageFullError(f"a new SSTable needs {needed_bytes} bytes of free disk space.")
+            raise StorageFullError(
+                f"not enough disk space: the new SSTable needs {needed_bytes} bytes"
+            )
         tables, bits = self._tables, self._config.bloom_bits_per_key
         table_id = next(tables.new_ids)
         return compact(tables.directory, run, beneath, table_id, bits, self._in_background)

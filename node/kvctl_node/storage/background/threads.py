@@ -83,7 +83,7 @@ class BackgroundThreads:
     def check(self) -> None:
         """For the work itself, after each of its steps: raises `StorageError` if it is to end."""
         if self._stopping:
-            raise StorageError("the storage engine is being closed.")
+            raise StorageError("the storage engine is shutting down")
 
     def stop(self) -> None:
         """Abandon all work after its current step."""

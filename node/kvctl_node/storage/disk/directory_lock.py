@@ -26,7 +26,7 @@ def lock_directory(directory: Path) -> int:
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     except OSError as error:
         raise DataDirectoryError(
-            f"The data directory {directory} cannot be locked: {error.strerror}."
+            f"cannot lock data directory {directory}: {error.strerror}"
         ) from error
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -34,14 +34,14 @@ def lock_directory(directory: Path) -> int:
         holder = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
         os.close(descriptor)
         raise DataDirectoryError(
-            f"The data directory {directory} is in use by process {holder}.",
-            hint="stop that node first; two nodes never share a directory.",
+            f"data directory {directory} is in use by process {holder}",
+            hint="stop that process first; two nodes cannot share a data directory",
         ) from error
     except OSError as error:
         os.close(descriptor)
         raise DataDirectoryError(
-            f"The data directory {directory} cannot be locked: {error.strerror}.",
-            hint="some network file systems keep no locks; a local disk does.",
+            f"cannot lock data directory {directory}: {error.strerror}",
+            hint="use a local disk; some network file systems do not support locks",
         ) from error
     os.ftruncate(descriptor, 0)
     os.pwrite(descriptor, f"{os.getpid()}\n".encode("ascii"), 0)

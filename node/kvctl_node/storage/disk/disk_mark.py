@@ -92,7 +92,7 @@ class DiskMark:
                 os.close(descriptor)
                 raise
         except OSError as error:
-            raise DataDirectoryError(f"{path} cannot be used: {error.strerror}.") from error
+            raise DataDirectoryError(f"cannot access {path}: {error.strerror}") from error
 
     def doubt(
         self, noted_inode: bytes | None, last_sequence: int, *, lost_its_tail: bool = False
@@ -129,7 +129,7 @@ class DiskMark:
         try:
             os.pwrite(self._descriptor, body + _CHECKSUM.pack(crc32(body)), 0)
         except OSError as error:
-            raise StorageError(f"{self._path} cannot be written: {error.strerror}.") from error
+            raise StorageError(f"cannot write {self._path}: {error.strerror}") from error
         if not is_later:
             self._compare_clocks()
             self.write(sequence)  # with the right time
@@ -153,8 +153,8 @@ class DiskMark:
 
     def _gone(self, what_happened: str) -> DirectoryGoneError:
         return DirectoryGoneError(
-            f"the data directory {self._path.parent} was {what_happened} while the node ran.",
-            hint="kvctl up starts the node again where its cluster is now.",
+            f"data directory {self._path.parent} was {what_happened} while the node was running",
+            hint="run `kvctl up` to restart the node from the cluster's current directory",
         )
 
     def close(self) -> None:

@@ -107,7 +107,7 @@ def bring_up_to_date(home: Path, *, owner: str, reap_grace_ms: int, advance: Adv
     except (sqlite3.Error, UnicodeDecodeError) as error:
         raise opening_error(error, home) from error
     except OSError as error:
-        raise DataDirectoryError(f"{home} cannot be used: {error.strerror}.") from error
+        raise DataDirectoryError(f"cannot access {home}: {error.strerror}") from error
     finally:
         os.close(descriptor)
 

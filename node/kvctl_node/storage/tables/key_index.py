@@ -118,7 +118,7 @@ def places_with(
 def _row_at(connection: sqlite3.Connection, table_id: int, run: int, key: bytes) -> _Row:
     checksum, content = connection.execute(_AT, (run, key)).fetchone()
     if header_checksum(table_id, content) != checksum:
-        raise CorruptRecordError("a row does not match its checksum")
+        raise CorruptRecordError("row checksum mismatch")
     row = _decode(content)
     if row.run != run or row.first > key or (row.following and row.following <= key):
         raise CorruptRecordError("rows are missing")

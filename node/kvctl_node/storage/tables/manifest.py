@@ -39,7 +39,9 @@ def listed_tables(directory: Path, database: Database) -> list[SSTable]:
     segment = 0
     for description in descriptions:
         if description.first_segment != segment + 1:
-            raise CorruptRecordError(f"The manifest has no SSTable for log segment {segment + 1}.")
+            raise CorruptRecordError(
+                f"the manifest has no SSTable for commit log segment {segment + 1}"
+            )
         segment = description.last_segment
     return [
         SSTable(directory, description, _bloom_of(description, database))
@@ -54,7 +56,7 @@ def _bloom_of(description: TableDescription, database: Database) -> BloomFilter:
     bits = b"".join(row[0] for row in rows if isinstance(row[0], bytes))
     if len(bits) != description.bloom_bytes or crc32(bits) != description.bloom_checksum:
         raise CorruptRecordError(
-            f"The Bloom filter of {description.file_name} does not match its checksum."
+            f"checksum mismatch in the Bloom filter of {description.file_name}"
         )
     return BloomFilter.from_bytes(bits)
 
@@ -85,9 +87,9 @@ def _description_of(row: Sequence[int | bytes | None]) -> TableDescription:
     try:
         description = msgspec.convert(dict(fields), TableDescription)
     except msgspec.ValidationError as error:
-        raise CorruptRecordError(f"An entry of the manifest is damaged: {error}.") from error
+        raise CorruptRecordError(f"a manifest entry is corrupt: {error}") from error
     if crc32(_encode(description)) != row[13]:
         raise CorruptRecordError(
-            f"The manifest's entry of {description.file_name} does not match its checksum."
+            f"checksum mismatch in the manifest entry for {description.file_name}"
         )
     return description

@@ -41,4 +41,4 @@ def decode_payload(payload: bytes) -> Record | None:
     try:
         return _PAYLOAD_DECODER.decode(payload)
     except msgspec.DecodeError as error:
-        raise CorruptRecordError(f"A stored record cannot be decoded: {error}.") from error
+        raise CorruptRecordError(f"cannot decode a stored record: {error}") from error

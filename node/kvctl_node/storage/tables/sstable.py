@@ -44,7 +44,7 @@ PAGE_CACHE_KIB = 256
 COLUMNS = "first, checksum, header, records"
 _AT = "SELECT checksum, header, records FROM blocks WHERE first <= ? ORDER BY first DESC LIMIT 1"
 
-RECORD_DAMAGED = "a record does not match its checksum"
+RECORD_DAMAGED = "record checksum mismatch"
 
 UNREADABLE = (sqlite3.Error, TypeError, UnicodeDecodeError, msgspec.DecodeError)
 """What reading damaged pages raises, beside wrong rows: SQLite's own verdict; a column of another
@@ -127,10 +127,10 @@ class SSTable:
         except (OSError, *UNREADABLE) as error:
             if isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE):
                 raise
-            self.condemn(f"it cannot be opened ({error})")
+            self.condemn(f"cannot open the file ({error})")
             return None
         if size != self.description.file_bytes:
-            self.condemn(f"it has {size} bytes instead of {self.description.file_bytes}")
+            self.condemn(f"file size is {size} bytes, expected {self.description.file_bytes}")
         return connection
 
     def open(self) -> None:
@@ -192,7 +192,7 @@ class SSTable:
         try:
             places = places_with(connection, table.table_id, table.row_count, prefix)
         except (CorruptRecordError, *UNREADABLE) as error:
-            self._corrupt(f"its key index cannot be read ({error})", error)
+            self._corrupt(f"cannot read the key index ({error})", error)
         return None if places is None else {position_of(one).partition for one in places}
 
     def _block_at(self, place: bytes) -> Block:
@@ -201,14 +201,14 @@ class SSTable:
         if latest is not None and latest.header.places[0] <= place < latest.header.following:
             return latest
         if self._connection is None:
-            self._corrupt(self.damage or "it is closed")
+            self._corrupt(self.damage or "the file is closed")
         try:
             row = self._connection.execute(_AT, (place,)).fetchone()
             if row is None:
-                self._corrupt("rows at its start are missing")
+                self._corrupt("the first rows are missing")
             checksum, header, records = row
             if header_checksum(self.description.table_id, header) != checksum:
-                self._corrupt("a block does not match its checksum")
+                self._corrupt("block checksum mismatch")
             block = decode_block(header, records)
         except UNREADABLE as error:
             self._corrupt(str(error), error)
@@ -222,6 +222,7 @@ class SSTable:
     def _corrupt(self, reason: str, cause: Exception | None = None) -> NoReturn:
         self.condemn(reason)
         raise CorruptRecordError(
-            f"SSTable {self.description.file_name} is damaged: {reason}.",
-            hint="other replicas still answer; repair or rebuild this node from them.",
+            f"SSTable {self.description.file_name} is corrupt: {reason}",
+            hint="repair or rebuild this node from the other replicas, which can still serve the "
+            "data",
         ) from cause

@@ -106,7 +106,7 @@ class TableReader:
         return places, payloads
 
     def _lose(self, start: bytes, stop: bytes) -> None:
-        self._table.condemn("some of its records cannot be read")
+        self._table.condemn("some records are unreadable")
         self._holes.append((start, stop))
         first, last = position_of(start).partition, position_of(stop).partition
         self.lost_partitions.update(range(first, last + 1))

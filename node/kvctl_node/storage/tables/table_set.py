@@ -103,7 +103,7 @@ class TableSet:
         added.open()
         try:
             if added.damage:
-                raise OSError(f"the new table {added.path.name} is damaged: {added.damage}")
+                raise OSError(f"new SSTable {added.path.name} is corrupt: {added.damage}")
             with self._database.transaction(added.description.bloom_bytes):
                 list_table(self._database, added, replaced)
         except (OSError, sqlite3.Error):
