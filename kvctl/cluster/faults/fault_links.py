@@ -67,15 +67,16 @@ def partition_links(
     for name in named:
         if named.count(name) > 1:
             raise InvalidRequestError(
-                f"{name} cannot be in two groups of a partition.",
-                hint="a node in no group keeps its links to all of them.",
+                f"{name} is listed in more than one group",
+                hint=f"to let {name} reach every group, leave it out of all of them",
             )
     rest = tuple(name for name in names if name not in named)
     if len(sides) == 1:
         sides, rest = [*sides, rest], ()
     if len(sides) < 2 or not all(sides):
         raise InvalidRequestError(
-            "a partition needs nodes on both sides.", hint="kvctl partition n1,n2 n3,n4,n5"
+            "a network partition needs at least one node on each side",
+            hint="list two groups, as in `kvctl partition n1,n2 n3,n4,n5`",
         )
     links = [
         (one, other)
@@ -109,7 +110,7 @@ def isolate_links(
         links.update((other, name) for other in others for name in side if inward)
         links.update((name, other) for other in others for name in side if outward)
     if not links:
-        raise InvalidRequestError("there is no other node to cut it off from.")
+        raise InvalidRequestError("nothing to isolate: the cluster has no other nodes")
     return tuple(sorted(links))
 
 
@@ -129,8 +130,8 @@ def described_links(
         )
         if not (sender and arrow and receiver) or sender == receiver:
             raise InvalidRequestError(
-                f"{description!r} is no link.",
-                hint="write 'n1>n2', in quotes, for what n1 sends to n2; 'n1<>n2' for both ways.",
+                f"invalid link {description!r}",
+                hint="use 'n1>n2' for one direction or 'n1<>n2' for both, including the quotes",
             )
         for one in _meant(names, sender, centers):
             for other in _meant(names, receiver, centers):

@@ -256,8 +256,10 @@ class Network:
         active = [fault.id for fault in self._active(config)]
         if fault_id not in active and fault_id not in self._run.faults:
             raise InvalidRequestError(
-                f"there is no fault {fault_id!r}.",
-                hint=f"the faults are {', '.join(active)}." if active else "no fault is active.",
+                f"unknown fault {fault_id!r}",
+                hint=f"use the ID of an active fault: {', '.join(active)}"
+                if active
+                else "no faults are active",
             )
 
     def _ask(
@@ -303,7 +305,7 @@ def _node_directories(directory: ClusterDirectory) -> list[str]:
     except FileNotFoundError:
         return []
     except OSError as error:
-        raise HomeError(f"cannot read {folder}: {error.strerror}.") from error
+        raise HomeError(f"cannot read {folder}: {error.strerror}") from error
 
 
 def _kept(path: Path) -> tuple[LinkFault, ...]:
@@ -313,7 +315,7 @@ def _kept(path: Path) -> tuple[LinkFault, ...]:
     except (FileNotFoundError, InvalidRequestError):
         return ()
     except OSError as error:
-        raise HomeError(f"cannot read {path}: {error.strerror}.") from error
+        raise HomeError(f"cannot read {path}: {error.strerror}") from error
 
 
 def _lift_in_file(path: Path, fault_id: str) -> list[LinkFault]:
@@ -333,7 +335,7 @@ def _rewrite(path: Path, faults: list[LinkFault]) -> None:
     try:
         path.unlink(missing_ok=True)
     except OSError as error:
-        raise HomeError(f"cannot remove {path}: {error.strerror}.") from error
+        raise HomeError(f"cannot remove {path}: {error.strerror}") from error
 
 
 def _now_ms() -> int:

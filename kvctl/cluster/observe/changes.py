@@ -96,13 +96,13 @@ def _reasons(
     answer = answers.get(name)
     if answer is None:
         if newest.pending:
-            yield "it does not answer"
+            yield "not responding"
     elif name in newest.members and answer.uuid != newest.members[name]:
-        yield "its disk is new, and has no vote before most of the members admit it"
+        yield "has a new disk and cannot vote until a majority of the members admit it"
     elif answer.epoch < newest.epoch:
-        yield f"it has not heard of epoch {newest.epoch} yet"
+        yield f"has not received topology epoch {newest.epoch} yet"
     elif answer.voting:
-        yield "it waits for most of the members to vote on a change"
+        yield "waiting for a majority of the members to vote on a topology change"
     for other in answers.values():
         if other.epoch == newest.epoch:
             yield from (why for why in other.waits if _concerned(why, newest) == name)

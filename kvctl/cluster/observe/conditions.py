@@ -22,6 +22,7 @@ from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.processes.readiness import sees
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import WaitTimeoutError
+from kvctl.output.text.counts import counted
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (
@@ -35,11 +36,11 @@ from kvctl_node.protocol.admin_messages import (
 )
 from kvctl_node.protocol.status import MemberBelief
 
-_LEFT = "left the cluster, and nobody has ended it"
+_LEFT = "left the cluster without being stopped"
 BELIEFS = ("up", "suspect", "down", "left")
 _ASK_S = 0.5
 _PAUSE_S = 0.05
-_FORMS = "ready, converged, hints=0, noticed, 'seen n3=down'"
+_FORMS = "ready, converged, hints=0, noticed or 'seen n3=down'"
 _HINTS = re.compile(r"hints\s*=\s*(\S+)\Z")
 _SEEN = re.compile(r"seen\s+(\S+?)\s*=\s*(\S+)\Z")
 
@@ -63,7 +64,7 @@ def wait_for(
             while missing := condition(nodes):
                 if time.monotonic() - began_s >= timeout_s:
                     raise WaitTimeoutError(
-                        f"waited {timeout_s:g} s for {text.strip()} in vain: {missing}.",
+                        f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: {missing}",
                         hint=hint_after(text, missing),
                     )
                 time.sleep(_PAUSE_S)
@@ -78,15 +79,15 @@ def wait_for(
 def hint_after(text: str, missing: str) -> str:
     """What may help; not more time, where a node is past the state that is waited for."""
     matched = _SEEN.match(text.strip())
-    if matched and matched.group(2) == "suspect" and "sees it down" in missing:
+    if matched and matched.group(2) == "suspect" and " as down" in missing:
         name = matched.group(1)
         return (
-            f"{name} is down already, which comes after suspect: kvctl wait 'seen {name}=down'; "
-            "kvctl gossip --explain tells them apart."
+            f"{name} has already gone from suspect to down; use `kvctl wait 'seen {name}=down'`, "
+            "or see `kvctl gossip --explain` for the difference"
         )
     if _LEFT in missing:
-        return "kvctl up does."
-    return "--timeout waits longer; kvctl status and kvctl faults may say why."
+        return "run `kvctl up` to stop the nodes that have left"
+    return "increase --timeout, or check `kvctl status` and `kvctl faults` for the cause"
 
 
 def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
@@ -101,8 +102,8 @@ def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
     if matched := _HINTS.match(words):
         if matched.group(1) != "0":
             raise InvalidRequestError(
-                "hints are waited for until none is left.",
-                hint="kvctl wait hints=0; kvctl hints counts them.",
+                f"unsupported hint count {matched.group(1)!r}: only 0 is allowed",
+                hint="use `kvctl wait hints=0`, or run `kvctl hints` to count the pending hints",
             )
         return missing_for_hints
     if matched := _SEEN.match(words):
@@ -111,10 +112,10 @@ def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
             check_names(names, [member])
         if belief not in BELIEFS:
             raise InvalidRequestError(
-                f"a node is never seen {belief!r}.", hint=f"it is one of {', '.join(BELIEFS)}."
+                f"unknown gossip state {belief!r}", hint=f"use one of: {', '.join(BELIEFS)}"
             )
         return lambda nodes: missing_for_seen(nodes, member, belief)
-    raise InvalidRequestError(f"{text!r} is nothing to wait for.", hint=f"there is {_FORMS}.")
+    raise InvalidRequestError(f"unknown condition {text!r}", hint=f"use {_FORMS}")
 
 
 def missing_for_ready(nodes: NodeCommands) -> str:
@@ -125,7 +126,7 @@ def missing_for_ready(nodes: NodeCommands) -> str:
     for one in nodes.names:
         for other in nodes.names:
             if one != other and not sees(snapshots[one], other):
-                return f"{one} does not see {other}"
+                return f"{one} cannot reach {other}"
     return ""
 
 
@@ -135,7 +136,7 @@ def missing_for_hints(nodes: NodeCommands) -> str:
     if missing := _silent(nodes, answers):
         return missing
     return "; ".join(
-        f"{holder} keeps {queue.count} for {queue.target}"
+        f"{holder} has {counted(queue.count, 'hint')} for {queue.target}"
         for holder, answer in answers.items()
         for queue in answer.queues
         if queue.count
@@ -149,11 +150,13 @@ def missing_for_seen(nodes: NodeCommands, member: str, belief: str) -> str:
     """
     rows = nodes.told(GOSSIP, [name for name in nodes.names if name != member])
     if not rows:
-        return "no other node answers"
+        return "no other nodes are responding"
     if not any(member in row for row in rows.values()):
         check_names(nodes.names, [member])
     others = {name: _state_in(row, member) for name, row in rows.items()}
-    wrong = [f"{name} sees it {state}" for name, state in others.items() if state != belief]
+    wrong = [
+        f"{name} sees {member} as {state}" for name, state in others.items() if state != belief
+    ]
     return ", ".join(wrong)
 
 
@@ -162,7 +165,7 @@ def missing_for_noticed(nodes: NodeCommands) -> str:
     faults = nodes.told(FAULTS)
     snapshots = nodes.connections.ask_status(tuple(faults), timeout_s=_ASK_S)
     if not snapshots:
-        return "no node answers"
+        return "no nodes are responding"
     cut = {
         link
         for answer in faults.values()
@@ -174,7 +177,7 @@ def missing_for_noticed(nodes: NodeCommands) -> str:
         for other in nodes.names:
             is_away = other not in snapshots or (name, other) in cut or (other, name) in cut
             if is_away and other != name and sees(snapshot, other):
-                return f"{name} still counts on {other}"
+                return f"{name} has not detected that {other} is unreachable"
     return ""
 
 
@@ -193,11 +196,11 @@ def missing_for_rest(answers: Mapping[str, ChangesAnswer], nodes: NodeCommands) 
     if missing := _silent(nodes, answers):
         return missing
     if any(answer.pending for answer in answers.values()):
-        return "the members are changing"
+        return "a membership change is in progress"
     if gone := [name for name, answer in answers.items() if answer.removed]:
         return f"{', '.join(gone)} {_LEFT}"
     unclean = [name for name, answer in answers.items() if not answer.clean]
-    return f"{', '.join(unclean)} may hold copies that belong elsewhere" if unclean else ""
+    return f"{', '.join(unclean)} may still hold data for other nodes" if unclean else ""
 
 
 def missing_for_agreement(rows: Mapping[str, BeliefRow], nodes: NodeCommands) -> str:
@@ -208,7 +211,7 @@ def missing_for_agreement(rows: Mapping[str, BeliefRow], nodes: NodeCommands) ->
         views = {name: _state_in(rows[name], member) for name in nodes.names}
         for one, other in combinations(nodes.names, 2):
             if views[one] != views[other]:
-                return f"{one} sees {member} {views[one]}, {other} sees it {views[other]}"
+                return f"{one} sees {member} as {views[one]} but {other} sees it as {views[other]}"
     return ""
 
 
@@ -218,14 +221,14 @@ def missing_for_equal_roots(answers: Mapping[str, RootsAnswer], nodes: NodeComma
         return missing
     for name, answer in answers.items():
         if answer.rebuilding:
-            return f"{name} is being rebuilt: {answer.rebuilding}"
+            return f"{name} is rebuilding: {answer.rebuilding}"
     for one, other in combinations(nodes.names, 2):
         roots = (answers[one].roots.get(other), answers[other].roots.get(one))
         for name, root in zip((one, other), roots, strict=True):
             if root is None:
-                return f"the Merkle tree of {name} is being built"
+                return f"{name} is still building its Merkle tree"
         if roots[0] != roots[1]:
-            return f"{one} and {other} hold different data"
+            return f"{one} and {other} are out of sync"
     return ""
 
 
@@ -237,4 +240,4 @@ def _silent(nodes: NodeCommands, answers: Iterable[str]) -> str:
     silent = nodes.silent(answers)
     if not silent:
         return ""
-    return f"{', '.join(silent)} {'does' if len(silent) == 1 else 'do'} not answer"
+    return f"{', '.join(silent)} {'is' if len(silent) == 1 else 'are'} not responding"

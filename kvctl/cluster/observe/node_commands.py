@@ -55,7 +55,8 @@ class NodeCommands:
         answers = self.ask(dict.fromkeys(self.names, arguments), command)
         if not answers:
             raise ClusterUnreachableError(
-                "no node answers.", hint="kvctl status shows which run; kvctl up starts them."
+                "no nodes are responding",
+                hint="run `kvctl status` to check the nodes, or `kvctl up` to start them",
             )
         return answers
 
@@ -66,7 +67,7 @@ class NodeCommands:
         answers = self.ask({node: arguments}, command)
         if node not in answers:
             raise ClusterUnreachableError(
-                f"{node} does not answer.", hint="kvctl status shows why."
+                f"{node} is not responding", hint="run `kvctl status` to see why"
             )
         return answers[node]
 
@@ -100,9 +101,9 @@ class NodeCommands:
                     answers[name] = command.read_answer(reply.result)
                 except ProtocolError as error:
                     raise ProtocolError(
-                        f"{name} gives an answer that cannot be read here: {error.message}",
-                        hint="it may be of another version: "
-                        f"kvctl restart {name} starts it with this one.",
+                        f"cannot decode the response from {name}: {error.message}",
+                        hint=f"{name} may be running a different version of kvctl; "
+                        f"run `kvctl restart {name}` to restart it with this version",
                     ) from error
             elif isinstance(reply, Failed) and not may_refuse:
                 raise _error(name, reply)
@@ -116,4 +117,4 @@ class NodeCommands:
 
 def _error(node: str, failed: Failed) -> Exception:
     kind = ERROR_BY_FAILURE.get(failed.kind, InvalidRequestError)
-    return kind(f"{node} refuses: {failed.message}", hint=failed.hint)
+    return kind(f"{node} rejected the request: {failed.message}", hint=failed.hint)

@@ -1,7 +1,7 @@
 """The facts about a cluster as text for Prometheus: OpenMetrics, or the format before it.
 
     # TYPE kvctl_keys gauge
-    # HELP kvctl_keys Keys the node holds a copy of.
+    # HELP kvctl_keys Estimated number of keys stored on the node.
     kvctl_keys{cluster="default",node="n1"} 1042
     ...
     # EOF
@@ -81,45 +81,45 @@ def _sent_to_peers(node: NodeSnapshot) -> Figures:
 
 
 _TABLE = """
-keys                     gauge   Keys the node holds a copy of, an estimate.
-hints                    gauge   Hints the node keeps for others.
-conflicts                gauge   Keys with siblings.
-requests_in_flight       gauge   Requests being coordinated.
-generation               gauge   How often the node has started.
-accepts_writes           gauge   1 while the node takes writes.
-peer_reachable           gauge   1 while the node can reach the peer.
-memtable_keys            gauge   Keys in the memtable.
-memtable_bytes           gauge   Size of the memtable.
-frozen_memtables         gauge   Memtables waiting for a flush.
-commit_log_bytes         gauge   Size of the commit log.
-sstables                 gauge   SSTables in use.
-sstable_bytes            gauge   Size of all SSTables.
-bloom_negatives          counter SSTables not opened because of their Bloom filter.
-bloom_hits               counter SSTables opened that held the key.
-bloom_false_positives    counter SSTables opened in vain.
-flushes                  counter Memtables flushed.
-compactions              counter Compactions done.
-compaction_due           gauge   1 while SSTables are being merged, or wait for a quiet time to be.
-corrupt_records          counter Records whose checksum failed.
-unproven_partitions      gauge   Partitions being rebuilt, in which the node counts in no read.
-doubted_copies           gauge   Copies that replaced damaged ones and were not yet compared.
-forgotten_copies_dropped counter Copies of an old disk whose keys were deleted and forgotten since.
-stale_requests           counter Requests of peers not acted on, being past their deadline.
-uptime_seconds           gauge   How long the node has run.
-cpu_seconds              counter Processor time of the node.
-resident_bytes           gauge   Memory of the node.
-huge_page_bytes          gauge   Always 0: nodes before 0.3.0 moved their heap to large pages.
-turns                    counter Turns of the node's loop.
+keys                     gauge   Estimated number of keys stored on the node.
+hints                    gauge   Number of hints pending delivery to other nodes.
+conflicts                gauge   Number of keys with siblings.
+requests_in_flight       gauge   Number of requests that the node is currently coordinating.
+generation               gauge   Number of times the node has started.
+accepts_writes           gauge   Whether the node accepts writes (1) or not (0).
+peer_reachable           gauge   Whether the node can reach the peer (1) or not (0).
+memtable_keys            gauge   Number of keys in the memtable.
+memtable_bytes           gauge   Size of the memtable in bytes.
+frozen_memtables         gauge   Number of memtables waiting to be flushed.
+commit_log_bytes         gauge   Size of the commit log in bytes.
+sstables                 gauge   Number of live SSTables.
+sstable_bytes            gauge   Total size of all SSTables in bytes.
+bloom_negatives          counter SSTable reads avoided by a Bloom filter.
+bloom_hits               counter SSTable reads that passed the Bloom filter and found the key.
+bloom_false_positives    counter SSTable reads that passed the Bloom filter but found no key.
+flushes                  counter Memtable flushes completed.
+compactions              counter Compactions completed.
+compaction_due           gauge   Whether a compaction is running or waiting for an idle period.
+corrupt_records          counter Records that failed checksum verification.
+unproven_partitions      gauge   Token ranges being rebuilt, which do not count toward read quorums.
+doubted_copies           gauge   Records rewritten after corruption and not yet verified by repair.
+forgotten_copies_dropped counter Deleted records dropped from a stale disk after tombstone GC.
+stale_requests           counter Peer requests discarded because their deadline had passed.
+uptime_seconds           gauge   Time since the node started, in seconds.
+cpu_seconds              counter CPU time used by the node, in seconds.
+resident_bytes           gauge   Resident memory of the node in bytes.
+huge_page_bytes          gauge   Heap memory in huge pages. Always 0 since version 0.3.0.
+turns                    counter Event loop iterations.
 messages_received        counter Messages received, by socket.
-messages_sent            counter Messages sent, by socket; to clients, one may answer several.
-frames_received          counter Frames received.
-frames_sent              counter Frames sent.
-received_bytes           counter Bytes received in frames.
-sent_bytes               counter Bytes sent in frames.
-link_sent_bytes          counter Bytes sent to each other node.
-messages_dropped         counter Messages not sent, by reason.
-frames_malformed         counter Frames not handled, by reason.
-handshakes_refused       counter Connections without a key that is allowed.
+messages_sent            counter Messages sent, by socket. Replies to a client may share a message.
+frames_received          counter Frames received, by socket.
+frames_sent              counter Frames sent, by socket.
+received_bytes           counter Frame bytes received, by socket.
+sent_bytes               counter Frame bytes sent, by socket.
+link_sent_bytes          counter Bytes sent, by peer.
+messages_dropped         counter Outgoing messages dropped, by reason.
+frames_malformed         counter Malformed frames discarded, by reason.
+handshakes_refused       counter Connections rejected for lack of an authorized key.
 """
 """Name, kind and meaning of each metric; `kvctl_` is before all names."""
 _READ_FROM: dict[str, str | Reader] = {
@@ -151,9 +151,9 @@ def _metric(name: str, kind: str, about: str) -> Metric:
 
 NODE_METRICS = tuple(_metric(*line.split(maxsplit=2)) for line in _TABLE.strip().splitlines())
 CLUSTER_METRICS = {
-    "kvctl_node_state": (STATESET, "The state of the node."),
-    "kvctl_node_share_ratio": (GAUGE, "Part of all replicas the node owns."),
-    "kvctl_quorum": (GAUGE, "N, R and W of the cluster."),
+    "kvctl_node_state": (STATESET, "Current state of the node."),
+    "kvctl_node_share_ratio": (GAUGE, "Fraction of all range replicas assigned to the node."),
+    "kvctl_quorum": (GAUGE, "Replication factor (N), read quorum (R) and write quorum (W)."),
 }
 """Name → kind and meaning of what does not come from a node's snapshot."""
 

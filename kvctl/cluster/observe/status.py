@@ -40,11 +40,11 @@ from kvctl_node.ownership.topology.founding import founding_map
 from kvctl_node.protocol.status import NodeSnapshot
 
 _TROUBLES = {
-    "corrupt": "some of its records are damaged and are not served",
-    "rebuilding": "parts of it are being rebuilt from its peers, and count in no read meanwhile",
+    "corrupt": "some records are corrupt and cannot be served",
+    "rebuilding": "some ranges are being rebuilt from peers and do not count toward read quorums",
 }
 """What a node that serves may say is wrong with it (`kvctl_node.core.operators.status`)."""
-_NO_WRITES = "it refuses writes: its disk is full or it cannot flush"
+_NO_WRITES = "rejecting writes because its disk is full or it cannot flush"
 
 
 def locate(
@@ -98,7 +98,8 @@ def observe(
             snapshot = None  # somebody answers, and it is not this process
         word, reason = _state_word(directory, name, run, state, snapshot)
         if name in others:
-            still = f"it still runs kvctl {others[name].version}; kvctl restart --all ends that"
+            version = others[name].version
+            still = f"still running kvctl {version}; run `kvctl restart --all` to switch versions"
             reason = "; ".join(filter(None, (reason, still)))
         return NodeStatus(
             id=name,
@@ -128,9 +129,7 @@ def observe(
 def without_writes(snapshots: Snapshots) -> dict[str, str]:
     """Each node that refuses writes → a sentence that says so."""
     return {
-        name: f"{name} takes no writes: its disk is full, or it cannot flush."
-        for name, one in snapshots.items()
-        if not one.accepts_writes
+        name: f"{name} is {_NO_WRITES}" for name, one in snapshots.items() if not one.accepts_writes
     }
 
 
@@ -146,14 +145,14 @@ def _state_word(
         if run.node(name).wanted != RUNNING:
             return STOPPED, ""
         if not directory.node(name).is_dir():
-            return DEAD, f"its directory was removed; kvctl start {name} makes an empty one"
+            return DEAD, f"data directory is missing; run `kvctl start {name}` to create a new one"
         last = last_words(directory, name, run.node(name).nonce)
         words = f"{last.message.rstrip('.')}; {last.hint}" if last.hint else last.message
-        return DEAD, words or "it was killed, or the machine restarted"
+        return DEAD, words or "the process was killed or the machine restarted"
     if state is ProcessState.PAUSED:
         return PAUSED, ""
     if snapshot is None:
-        return UNRESPONSIVE, "the process is there and does not answer"
+        return UNRESPONSIVE, "the process is running but not responding"
     if snapshot.state in (JOINING, LEAVING):
         return snapshot.state, ""
     troubles = [_TROUBLES.get(snapshot.state, ""), "" if snapshot.accepts_writes else _NO_WRITES]
@@ -169,7 +168,7 @@ def _details(snapshot: NodeSnapshot) -> tuple[str, ...]:
         snapshot.storage.background_error,
         snapshot.rebuilding,
         snapshot.screening,
-        f"they are kept as they are, since {kept}" if kept else "",
+        f"the corrupt SSTables cannot be replaced yet: {kept}" if kept else "",
     )
 
 
@@ -179,4 +178,4 @@ def _clock_trouble(snapshot: NodeSnapshot) -> str:
     if not behind_ms:
         return ""
     size, side = f"{abs(behind_ms) / 1000:,.1f}", "behind" if behind_ms > 0 else "ahead of"
-    return f"its clock is {size} s {side} the others', which it follows"
+    return f"clock is {size}s {side} the other nodes; using their time instead"

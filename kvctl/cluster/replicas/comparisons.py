@@ -44,7 +44,7 @@ def compare(
     Raises `InvalidRequestError`, `ClusterUnreachableError`, `WaitTimeoutError`.
     """
     if one == other:
-        raise InvalidRequestError(f"{one} cannot be compared with itself.")
+        raise InvalidRequestError(f"cannot compare {one} with itself")
     session = nodes.ask_one(one, MERKLE, CompareRequest(other, partition)).session
     followed = _Followed(nodes, {one: {other: session}}, {})
     yield from followed.until_finished(timeout_s)
@@ -116,13 +116,13 @@ def _repair_pairs(
     )
     if wanted and not answers:
         raise ClusterUnreachableError(
-            f"{', '.join(wanted)} cannot be told to repair: no answer.",
-            hint="kvctl status shows why.",
+            f"cannot start the repair: no response from {', '.join(wanted)}",
+            hint="run `kvctl status` to see why",
         )
     sessions = {name: dict(answer.sessions) for name, answer in answers.items()}
     rows = {
         (name, peer): ComparisonRow(
-            a=name, b=peer, state=INTERRUPTED, reason=f"{name} does not answer"
+            a=name, b=peer, state=INTERRUPTED, reason=f"{name} is not responding"
         )
         for name, peers in wanted.items()
         if name not in answers
@@ -158,8 +158,8 @@ class _Followed:
                 return
         open_pairs = [f"{a}-{b}" for a, peers in self._sessions.items() for b in peers]
         raise WaitTimeoutError(
-            f"not finished in {timeout_s:g} s: {', '.join(open_pairs)}.",
-            hint="the nodes go on by themselves; kvctl repair follows them again.",
+            f"timed out after {timeout_s:g}s waiting for these node pairs: {', '.join(open_pairs)}",
+            hint="the nodes continue in the background; run `kvctl repair` to follow the progress",
         )
 
     def _look(self) -> None:
@@ -172,7 +172,7 @@ class _Followed:
             else:
                 self._misses[name] += 1
                 if self._misses[name] >= _MISSES_MAX:
-                    self._give_up(name, list(self._sessions[name]), f"{name} does not answer")
+                    self._give_up(name, list(self._sessions[name]), f"{name} is not responding")
             if not self._sessions[name]:
                 del self._sessions[name]
 

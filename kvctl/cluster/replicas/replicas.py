@@ -65,9 +65,10 @@ class Replicas:
             names = _checked(nodes, holders)
             answers = nodes.told(HANDOFF, names)
             if not answers:
-                verb = "does" if len(names) == 1 else "do"
+                verb = "is" if len(names) == 1 else "are"
                 raise ClusterUnreachableError(
-                    f"{', '.join(names)} {verb} not answer.", hint="kvctl status shows why."
+                    f"{', '.join(names)} {verb} not responding",
+                    hint="run `kvctl status` to see why",
                 )
             for _ in looks(timeout_s, every_s=POLL_INTERVAL_S):
                 if not timeout_s or _are_stuck(nodes, answers):
@@ -125,7 +126,8 @@ class Replicas:
         with self._nodes() as asked:
             if dc and nodes:
                 raise InvalidRequestError(
-                    "--dc names all nodes of a data center.", hint="leave NODE out."
+                    "--dc cannot be combined with node names",
+                    hint="omit the node names; --dc repairs every node in the data center",
                 )
             if dc:
                 progress = repair_center(asked, dc, self._owners(asked, dc), timeout_s=timeout_s)

@@ -43,9 +43,9 @@ class Explanation(NamedTuple):
 
 
 _CAUSES = {
-    ProcessWord.DEAD: ("Its process has ended.", " R starts it again."),
-    ProcessWord.STOPPED: ("It was stopped.", " R starts it again."),
-    ProcessWord.PAUSED: ("Its process is paused, so it answers nobody.", " P lets it go on."),
+    ProcessWord.DEAD: ("The {} process has exited.", " Press R to restart it."),
+    ProcessWord.STOPPED: ("{} was stopped.", " Press R to start it."),
+    ProcessWord.PAUSED: ("{} is paused and cannot respond.", " Press P to resume it."),
 }
 """What happened, and what helps."""
 
@@ -62,7 +62,8 @@ def explain_absence(
         *_causes(view, name, can_act),
         _rule(view, name),
     )
-    return Explanation(f"Why is {name} {condition.value}, and since when?", sentences)
+    state = "cut off" if condition is Condition.CUT else condition.value
+    return Explanation(f"Why is {name} {state}?", sentences)
 
 
 def _who_misses_it(view: ClusterView, name: str, now_ms: int) -> Iterator[str]:
@@ -72,17 +73,17 @@ def _who_misses_it(view: ClusterView, name: str, now_ms: int) -> Iterator[str]:
     if told and doubters:
         reason, since_ms = reason_in(told), told[0].at_ms
         yield (
-            f"{listed_names(doubters)} {'misses' if len(doubters) == 1 else 'miss'} it since "
-            f"{clock_time(since_ms)[:8]}, {_ago(now_ms - since_ms)}{reason and f': {reason}'}."
+            f"{listed_names(doubters)} lost contact with {name} at {clock_time(since_ms)[:8]} "
+            f"({_ago(now_ms - since_ms)}){reason and f': {reason}'}."
         )
     elif doubters:
-        yield f"{listed_names(doubters)} had missed it before this dashboard was opened."
+        yield f"{listed_names(doubters)} lost contact with {name} before the dashboard was opened."
     elif beliefs:
-        yield "The other nodes have not noticed yet."
+        yield "The other nodes have not detected the failure yet."
     if beliefs:
         age_ms = min(one.age_ms for one in beliefs.values())
         heard = clock_time(now_ms - age_ms)[:8]
-        yield f"The newest heartbeat of it that they know is from {heard}, {_ago(age_ms)}."
+        yield f"The last heartbeat from {name} was seen at {heard} ({_ago(age_ms)})."
 
 
 def _last_absence(view: ClusterView, name: str) -> list[NodeEvent]:
@@ -96,12 +97,12 @@ def _causes(view: ClusterView, name: str, can_act: bool) -> Iterator[str]:
     node = view.nodes[name]
     if node.process in _CAUSES:
         cause, remedy = _CAUSES[node.process]
-        yield cause + remedy * can_act
+        yield cause.format(name) + remedy * can_act
     for fault in view.faults.values():
         others = {one for link in fault.links if name in link for one in link} - {name}
         if fault.cuts and others:
-            cause = f"Fault {fault.id} cuts links between it and {listed_names(others)}."
-            yield cause + f" :heal {fault.id} lifts it." * can_act
+            cause = f"Fault {fault.id} cuts links between {name} and {listed_names(others)}."
+            yield cause + f" Type :heal {fault.id} to remove it." * can_act
 
 
 def _rule(view: ClusterView, name: str) -> str:
@@ -109,12 +110,13 @@ def _rule(view: ClusterView, name: str) -> str:
     down = [row for row in view.beliefs.values() if name in row and row[name].state == "down"]
     if down:
         return (
-            "Two nodes agree that no heartbeat of it arrives by any path, so it is down: stand-ins "
-            "take its place, and keep hints for it."
+            f"{name} is marked down because two nodes have had no heartbeat from it by any path. "
+            "Fallback nodes accept its writes and store them as hints."
         )
     return (
-        "Here it is suspect when most nodes that answer miss it. It is down when two have had no "
-        "heartbeat of it, by any path, for the whole window (timing.suspect_after_ms)."
+        "The dashboard shows a node as suspect when most responding nodes suspect it. A node is "
+        "marked down when two nodes have had no heartbeat from it, by any path, for "
+        "timing.suspect_after_ms."
     )
 
 
@@ -136,11 +138,11 @@ def explain_versions(view: ClusterView) -> Explanation | None:
     if not others:
         return None
     return Explanation(
-        "Why do nodes show a version?",
+        "Why do some nodes show a version number?",
         (
-            f"{still_run(others)}, and this is {VERSION}: a node keeps the version that started "
-            "it, also over an upgrade.",
-            "kvctl restart --all --rolling starts all with this one, one after the other.",
+            f"{still_run(others)}, but this dashboard is version {VERSION}.",
+            "Upgrading kvctl does not affect a running node until you restart it.",
+            "Run `kvctl restart --all --rolling` to restart the nodes one at a time.",
         ),
     )
 
@@ -149,10 +151,10 @@ def explain_versions(view: ClusterView) -> Explanation | None:
 
 
 _LEVELS = {
-    "local": "The level is local: a write and a read wait for a majority of the owners in one data "
-    "center, whatever R and W are. A read sees what was written in its own center.",
-    "each": "The level is each: a write waits for a majority in every data center, a read for one "
-    "in its own, whatever R and W are. A read sees every such write.",
+    "local": "At consistency level `local`, reads and writes wait for a majority of the replicas "
+    "in one data center, regardless of R and W. A read sees writes made in the same data center.",
+    "each": "At consistency level `each`, a write waits for a majority in every data center and a "
+    "read for a local majority, regardless of R and W. A read sees every write made at this level.",
 }
 
 
@@ -160,13 +162,13 @@ def explain_quorum(quorum: QuorumConfig) -> Explanation:
     """Whether a read meets the write before it, and why."""
     n, r, w = quorum.n, quorum.r, quorum.w
     told = [
-        f"Every key lies on N={n} nodes. A write waits until W={w} of them have it, a read for the "
-        f"answers of R={r}.",
+        f"Each key is stored on N={n} {'node' if n == 1 else 'nodes'}. A write waits for W={w} of "
+        f"the replicas, and a read waits for R={r}.",
         *(one.text for one in explain(quorum).guarantees[:2]),
     ]
     if isinstance(quorum, CenterQuorum) and quorum.level in _LEVELS:
-        told = [_LEVELS[quorum.level], "kvctl config explain tells more."]
-    return Explanation(f"What do N={n}, R={r} and W={w} mean together?", tuple(told))
+        told = [_LEVELS[quorum.level], "Run `kvctl config explain` for details."]
+    return Explanation(f"What do N={n}, R={r} and W={w} mean?", tuple(told))
 
 
 # ---------------------------------------------------------------- clocks
@@ -179,27 +181,23 @@ KEY_WIDTH = 24
 
 def explain_siblings(conflict: KeyConflict) -> Explanation:
     """What each version has seen, and why none is newer."""
-    return Explanation("What do the numbers of a clock say?", tuple(_siblings(conflict)))
+    return Explanation("How do I read a vector clock?", tuple(_siblings(conflict)))
 
 
 def _siblings(conflict: KeyConflict) -> Iterator[str]:
     key, (node, count) = cut_middle(steady(conflict.key), KEY_WIDTH), conflict.versions[0].dot
-    yield (
-        "A clock counts, for each node, the writes of one key that came through it. "
-        f"{node}:{count} is write number {count} of {key} that {node} took."
-    )
+    yield "A vector clock counts the writes to a key that each node has coordinated."
+    yield f"{node}:{count} is write number {count} to {key} coordinated by {node}."
     past = {one: seen for one, seen in common_past(conflict).items() if seen}
     if past:
         counts = " ".join(f"{one}:{past[one]}" for one in sorted(past, key=natural_order))
-        yield f"All versions have seen the writes up to {counts}: that is their common past."
+        yield f"All the siblings share the same history up to {counts}."
     dots = [f"{node}:{count}" for node, count in (one.dot for one in conflict.versions)]
     for at, dot in enumerate(dots[:VERSIONS_MAX]):
         others = [*dots[:at], *dots[at + 1 :]][:VERSIONS_MAX]
-        yield f"Who wrote {dot} had not seen {' or '.join(others)}."
-    yield (
-        "One clock is newer than another if no number in it is lower. Here each has a write that "
-        "the others lack, so none is newer, and all versions are kept."
-    )
+        yield f"Write {dot} had not seen {' or '.join(others)}."
+    yield "One vector clock supersedes another if none of its counters is lower."
+    yield "Each sibling includes a write that the others lack, so all of them are kept."
 
 
 # ---------------------------------------------------------------- comparisons
@@ -207,9 +205,9 @@ def _siblings(conflict: KeyConflict) -> Iterator[str]:
 
 KEYS_NAMED_MAX = 3
 _PARTS = (
-    "Both nodes keep a hash of each key and its clock, one of all keys in a leaf, one of all "
-    "leaves in a partition, and so on up to the root. They compare the roots, and then only what "
-    "is below hashes that differ."
+    "Each node hashes every key with its vector clock, then combines the hashes by leaf, by token "
+    "range, and so on up to the root. The nodes compare their roots and descend only into the "
+    "branches whose hashes differ."
 )
 
 
@@ -219,7 +217,7 @@ def explain_comparison(
     """`seen`: the level that is shown, if it is known. `repair`: the event of the keys that were
     merged last, if any were."""
     return Explanation(
-        f"How do {pair[0]} and {pair[1]} find a key that differs?",
+        f"How do {pair[0]} and {pair[1]} find the keys that differ?",
         (_PARTS, *_merged(pair, ring, repair), *_shown(seen)),
     )
 
@@ -234,14 +232,16 @@ def _shown(seen: LevelSeen | None) -> Iterator[str]:
     if seen is None or seen.problem:
         return
     if seen.place.level is Level.ROOT and not seen.differing:
-        yield "Now their roots are equal, so all keys below are: one small question told that."
+        yield "The root hashes match, so one small request shows that the nodes are in sync."
     leaf = seen.leaf or seen
     for key in [one for one in leaf.keys if not one.is_equal][:KEYS_NAMED_MAX]:
-        first, second = ("is missing" if one is None else f"has {one}" for one in key.clocks)
+        first, second = (
+            "is missing" if one is None else f"has vector clock {one}" for one in key.clocks
+        )
         one, other = leaf.place.pair
         yield (
-            f"{', '.join(leaf.place.path)} differ, and in that leaf {key.key}: at {one} it "
-            f"{first}, at {other} it {second}."
+            f"Key {key.key} ({' > '.join(leaf.place.path)}) {first} on {one} and {second} on "
+            f"{other}."
         )
 
 
@@ -252,8 +252,8 @@ def _merged(pair: Pair, ring: PartitionMap, repair: NodeEvent | None) -> Iterato
     names = [one for one in keys if isinstance(one, str)] if isinstance(keys, list) else []
     at = clock_time(repair.at_ms)[:8]
     for name in names[:KEYS_NAMED_MAX]:
-        way = ", ".join(path_to(pair, name.encode(), ring))
-        yield f"{name} was found at {at} in this way: {way} differed; then it was merged."
+        way = " > ".join(path_to(pair, name.encode(), ring))
+        yield f"Key {name} was repaired at {at} after the hashes differed along {way}."
     more = int(repair.fields.get("count", len(names))) - len(names[:KEYS_NAMED_MAX])
     if more > 0:
-        yield f"{counted(more, 'more key was', 'more keys were')} merged then."
+        yield f"{counted(more, 'more key was', 'more keys were')} repaired at the same time."

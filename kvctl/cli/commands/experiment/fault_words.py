@@ -46,10 +46,10 @@ def end_of(fault: LinkFault) -> str:
 
 
 def in_force_note(faults: Iterable[LinkFault]) -> str:
-    """`a fault is in force: f1 (cut: n1<>n3). kvctl heal lifts it.`"""
+    """List the active faults and the command that removes them."""
     told = [f"{one.id} ({effect_of(one)}: {links_of(one)})" for one in faults]
     many = len(told) > 1
     return (
-        f"{'faults are' if many else 'a fault is'} in force: {', '.join(told)}. "
-        f"kvctl heal lifts {'them' if many else 'it'}."
+        f"active {'faults' if many else 'fault'}: {', '.join(told)}; "
+        f"run `kvctl heal` to remove {'them' if many else 'it'}"
     )

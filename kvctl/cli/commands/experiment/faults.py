@@ -35,7 +35,7 @@ from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link
 
 NO_TIME = Milliseconds(0)
-DryRun = Annotated[bool, "Cut nothing; say what each side could still read and write."]
+DryRun = Annotated[bool, "Show what each side could read and write, without cutting any links."]
 COLUMNS: Columns = {
     "ID": "id",
     "KIND": "kind",
@@ -50,22 +50,23 @@ COLUMNS: Columns = {
 @command("partition", goes_on=True)
 def partition(
     run: Invocation,
-    groups: Annotated[list[str], "NODE,...", "Groups of nodes, or one to cut off.", known_nodes],
+    groups: Annotated[list[str], "NODE,...", "Groups of nodes to separate.", known_nodes],
     *,
     for_: For = None,
     dry_run: DryRun = False,
 ) -> None:
     """Partition the network between groups of nodes.
 
-    Both directions, at both ends. A node in no group keeps its links to all of them, as a bridge; a
-    single group is cut off from all other nodes. Prints the id of the fault, for kvctl heal.
+    Links between the groups are cut in both directions. If you give only one group, it is cut off
+    from all other nodes. Otherwise, a node that is not in any group keeps all its links and acts as
+    a bridge. Prints a fault ID that you can pass to `kvctl heal`.
 
     Examples:
-      kvctl partition n1,n2 n3,n4,n5          nothing passes between the two groups
-      kvctl partition n1,n2                   the same: the others are the other side
-      kvctl partition n1,n2 --dry-run         what each side could still do
-      kvctl partition n1,n2 n3,n4 --for 30s   n5 is in no group and keeps all its links
-      kvctl partition @a @b                   nothing passes between two data centers
+      kvctl partition n1,n2 n3,n4,n5          split the cluster into two groups
+      kvctl partition n1,n2                   separate n1 and n2 from the rest
+      kvctl partition n1,n2 --dry-run         preview the effect on each side
+      kvctl partition n1,n2 n3,n4 --for 30s   n5 still reaches both groups
+      kvctl partition @a @b                   separate two data centers
     """
     config = run.open_cluster()[1]
     centers = nodes_by_center(config)
@@ -76,28 +77,29 @@ def partition(
         return
     _show_injected(run, run.cluster().partition(*groups, for_s=for_))
     if bridges:
-        run.out.note(f"in no group, hence with all links: {', '.join(bridges)}.")
+        run.out.note(f"{', '.join(bridges)} can still reach all groups (not listed in any group)")
 
 
 @command("isolate", goes_on=True)
 def isolate(
     run: Invocation,
-    nodes: Annotated[Names, "NODE", "Nodes, by name.", known_nodes],
+    nodes: Annotated[Names, "NODE", "Nodes to isolate.", known_nodes],
     *,
-    inward: Annotated[bool, "--in", "Cut only what the others send to it."] = False,
-    outward: Annotated[bool, "--out", "Cut only what it sends to the others."] = False,
+    inward: Annotated[bool, "--in", "Drop only messages sent to the node."] = False,
+    outward: Annotated[bool, "--out", "Drop only messages sent by the node."] = False,
     for_: For = None,
     dry_run: DryRun = False,
 ) -> None:
     """Disconnect a node from its peers, in one or both directions.
 
-    Several nodes are cut off from each other, too. Prints the id of the fault, for kvctl heal.
+    If you name several nodes, they are also disconnected from each other. Prints a fault ID that
+    you can pass to `kvctl heal`.
 
     Examples:
-      kvctl isolate n1               n1 neither hears nor is heard
-      kvctl isolate @b               all of the data center b, which stays together
-      kvctl isolate n1 --in          it hears nothing, and is heard
-      kvctl isolate n1 --out         it hears, and is not heard
+      kvctl isolate n1               drop all messages between n1 and its peers
+      kvctl isolate @b               isolate data center b; its internal links stay up
+      kvctl isolate n1 --in          n1 can send but not receive
+      kvctl isolate n1 --out         n1 can receive but not send
     """
     if inward == outward:
         inward = outward = True
@@ -112,35 +114,40 @@ def isolate(
 class Effect(Struct, frozen=True):
     """What happens to messages on a link."""
 
-    delay_ms: Annotated[Milliseconds, "--delay", "Every message takes so much longer..."] = NO_TIME
-    jitter_ms: Annotated[Milliseconds, "--jitter", "...give or take so much."] = NO_TIME
-    loss: Annotated[Share, "So many of the messages are lost."] = Share(0)
-    duplicate: Annotated[Share, "--dup", "So many of the messages arrive twice."] = Share(0)
-    drop: Annotated[bool, "Nothing gets through."] = False
+    delay_ms: Annotated[Milliseconds, "--delay", "Latency to add to each message."] = NO_TIME
+    jitter_ms: Annotated[Milliseconds, "--jitter", "Random variation in the delay."] = NO_TIME
+    loss: Annotated[Share, "Fraction of messages to drop, such as 10%."] = Share(0)
+    duplicate: Annotated[Share, "--dup", "Fraction of messages to deliver twice."] = Share(0)
+    drop: Annotated[bool, "Drop all messages."] = False
     messages: Annotated[
-        str, "--kind", "KIND", "Only such as put, hint or gossip.", among(MESSAGE_KINDS)
+        str,
+        "--kind",
+        "KIND",
+        "Message type to affect, such as put, hint or gossip.",
+        among(MESSAGE_KINDS),
     ] = ""
-    first: Annotated[int, "Only the first N that a node sends.", Between(1)] = 0
+    first: Annotated[int, "Affect only the first N messages that each node sends.", Between(1)] = 0
 
 
 @command("link", goes_on=True)
 def link(
     run: Invocation,
-    links: Annotated[Names, "LINK", "n1>n2 for one way, n1<>n2 for both; * for all other nodes."],
+    links: Annotated[Names, "LINK", "Links: n1>n2 (one way) or n1<>n2 (both); * means any node."],
     *,
     effect: Effect,
     for_: For = None,
 ) -> None:
     """Add latency, message loss or cuts to individual links.
 
-    Several faults on one link add up. Prints the id of the fault, for kvctl heal.
+    Multiple faults on the same link are cumulative. Prints a fault ID that you can pass to
+    `kvctl heal`.
 
     Examples:
-      kvctl link 'n1>n2' --drop                       n2 hears nothing of n1, n1 hears n2
-      kvctl link 'n1<>n2' --delay 200ms --jitter 50ms both ways 150 to 250 ms longer
-      kvctl link '*>n3' --loss 10% --dup 5% --for 1m  whatever goes to n3
-      kvctl link '@a<>@b' --delay 80ms                data centers that are far apart
-      kvctl link '*>n3' --kind hint --first 3         the first three hints are lost
+      kvctl link 'n1>n2' --drop                        drop messages from n1 to n2
+      kvctl link 'n1<>n2' --delay 200ms --jitter 50ms  add 150 to 250 ms each way
+      kvctl link '*>n3' --loss 10% --dup 5% --for 1m   unreliable links to n3
+      kvctl link '@a<>@b' --delay 80ms                 distant data centers
+      kvctl link '*>n3' --kind hint --first 3          drop the first three hints
     """
     is_partial = any((effect.delay_ms, effect.jitter_ms, effect.loss, effect.duplicate))
     if (effect.messages or effect.first) and not is_partial:
@@ -148,7 +155,7 @@ def link(
         effect = msgspec.structs.replace(effect, drop=False, loss=1.0)
     elif not (is_partial or effect.drop):
         raise InvalidRequestError(
-            "nothing was asked to happen on the link.", hint="say --delay, --loss, --dup or --drop."
+            "no effect specified for the link", hint="add --delay, --loss, --dup or --drop"
         )
     _show_injected(run, run.cluster().link(*links, **msgspec.structs.asdict(effect), for_s=for_))
 
@@ -163,14 +170,18 @@ def _show_injected(run: Invocation, injected: Injected) -> None:
         columns = {"ID": "id"}
     run.out.done(document, Table.of([fault], columns))
     if injected.later:
-        run.out.note(f"no answer from {', '.join(injected.later)}: in force there when it serves.")
+        run.out.note(
+            f"no response from {', '.join(injected.later)}; "
+            "the fault will apply when the node starts or resumes"
+        )
 
 
 @command("faults")
 def faults(run: Invocation) -> None:
     """List active faults and how many messages each affected.
 
-    Asked from the nodes themselves; a node that does not run is looked up in its directory.
+    Queries the running nodes. For a node that is not running, the faults are read from its data
+    directory.
 
     Examples:
       kvctl faults
@@ -179,30 +190,31 @@ def faults(run: Invocation) -> None:
     active = run.cluster().faults()
     run.out.result(FaultsDocument(active), Table.of(active, COLUMNS), active)
     if not active:
-        run.out.told("no fault is active.")
+        run.out.told("no active faults")
 
 
 @command("heal", goes_on=True)
-def heal(run: Invocation, fault: Annotated[str, "ID", "Which one (default: all)."] = "") -> None:
+def heal(run: Invocation, fault: Annotated[str, "ID", "Fault ID (default: all)."] = "") -> None:
     """Remove one or all injected faults.
 
-    Returns when they are lifted at every node. The nodes then find each other again by themselves;
-    kvctl wait converged waits for that.
+    Returns once every node has removed the faults. The nodes then reconnect automatically; run
+    `kvctl wait converged` to wait for the cluster to recover.
 
     Examples:
-      kvctl heal          everything
-      kvctl heal f2       one fault
+      kvctl heal          remove all faults
+      kvctl heal f2       remove one fault
     """
     healed = run.cluster().heal(fault)
     document = HealedDocument(healed.faults, healed.later)
     columns: Columns = {"HEALED": "id", "KIND": "kind", ">HITS": "hits"}
     run.out.done(document, Table.of(healed, columns), document.healed)
     if not healed:
-        run.out.told("no fault was active.")
+        run.out.told("no active faults to heal")
     if healed.later:
         run.out.warn(
-            f"no answer from {', '.join(healed.later)}: healed there once it goes on.",
-            hint="kvctl status shows what it does.",
+            f"no response from {', '.join(healed.later)}; "
+            "the heal will take effect when the node resumes",
+            hint="run `kvctl status` to check the state of each node",
         )
 
 
@@ -222,8 +234,8 @@ def foresee(run: Invocation, links: Iterable[Link]) -> None:
     quorum = quorum_within(status.quorum, centers, config.level)
     outlook = cluster_outlook(ring, quorum, reach_of(serving, frozenset(cut | {*links})))
     rows = [(describe_side(side),) for side in outlook.sides]
-    title = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}; nothing was cut"
-    run.out.result(outlook, Table(("EACH SIDE COULD STILL DO",), rows, title), outlook.sides)
+    title = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}; dry run, no links were cut"
+    run.out.result(outlook, Table(("AVAILABILITY ON EACH SIDE",), rows, title), outlook.sides)
     for sentence in _meaning(outlook, quorum):
         run.out.note(sentence)
 
@@ -231,22 +243,25 @@ def foresee(run: Invocation, links: Iterable[Link]) -> None:
 def _meaning(outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[str]:
     """What a user of a side would notice of it."""
     if any(side.writes_degraded for side in outlook.sides):
-        yield "an owner out of reach gets the writes later, by hints."
+        yield "Unreachable replicas receive the writes they missed later, through hinted handoff."
         if quorum.mode != "strict":
-            yield (
-                "a key gets siblings if both sides write it, or if a side writes it that cannot "
-                "read its old value."
-            )
+            yield "A key gets siblings if both sides write to it."
+            yield "A key also gets siblings if a side writes to it but cannot read its old value."
     if any(side.reads_stand_ins for side in outlook.sides):
+        yield "Existing keys are those written before the network partition."
         yield (
-            "old keys: written before the cut. A get of one that is not readable ends with exit 3: "
-            "that a stand-in has no copy does not mean that the key is missing. New keys: written "
-            "on the same side since then; the other side sees them after the cut."
+            "Reading an existing key fails with exit code 3 if too few of its primary replicas are "
+            "reachable, because an empty fallback node does not prove that the key is absent."
         )
+        yield "New keys are those written on the same side during the partition."
+        yield "The other side sees new keys only after the partition heals."
     if len(outlook.sides) > 1:
-        yield "until all nodes have noticed it (`kvctl wait noticed`), a put may end with exit 4."
+        yield (
+            "Until every node has detected the partition (`kvctl wait noticed`), a put may exit "
+            "with code 4 (outcome unknown)."
+        )
     if any(side.no_writes or side.no_reads for side in outlook.sides):
         yield (
-            "a key that cannot be written or read there has too few replicas in reach: put and get "
-            "end with exit 3."
+            "If a side reaches too few replicas of a key to form a quorum, put and get fail with "
+            "exit code 3."
         )

@@ -31,6 +31,7 @@ from kvctl.dashboard.view.feeds.recorder import Recorder
 from kvctl.dashboard.view.feeds.recording import ReplayFeed, read_recording
 from kvctl.errors import ExitCode
 from kvctl.output.terminal.screen import check_terminal
+from kvctl.output.text.counts import counted
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -45,36 +46,36 @@ LOCK_WAIT_S = 10.0
 class Look(Struct, frozen=True):
     """What is shown, and where."""
 
-    read_only: Annotated[bool, "Watch only: keys and commands change nothing."] = False
-    record: Annotated[Path | None, "Write all that is observed to a new file."] = None
-    replay: Annotated[Path | None, "Play a recording; needs no cluster."] = None
-    cast: Annotated[Path | None, "OUT", "With --replay: write it for asciinema, unseen."] = None
-    ascii: Annotated[bool, "Draw with ASCII characters only."] = False
-    web: Annotated[bool, "Serve it to browsers here, read-only; needs textual-serve."] = False
-    port: Annotated[int | None, "With --web: its port (default: 8765).", Between(1, 65535)] = None
-    writable: Annotated[bool, "With --web: let every browser tab act on the cluster."] = False
+    read_only: Annotated[bool, "Disable all actions that change the cluster."] = False
+    record: Annotated[Path | None, "Record the session to a new file."] = None
+    replay: Annotated[Path | None, "Replay a recording; no cluster is needed."] = None
+    cast: Annotated[Path | None, "OUT", "Export the --replay recording for asciinema."] = None
+    ascii: Annotated[bool, "Use only ASCII characters."] = False
+    web: Annotated[bool, "Serve a read-only dashboard on localhost (needs textual-serve)."] = False
+    port: Annotated[int | None, "Port for --web (default: 8765).", Between(1, 65535)] = None
+    writable: Annotated[bool, "With --web, allow every browser tab to change the cluster."] = False
 
 
 @command("dashboard")
 def dashboard(run: Invocation, *, look: Look) -> ExitCode:
     """Monitor the cluster and inject faults in a terminal UI.
 
-    The keys 1 to 8 choose a page, Enter shows what can be done, ? explains the page and lists all
-    keys, q leaves. The cluster goes on without it.
+    Press 1 to 8 to switch pages, Enter to list the available actions, ? for help and key bindings,
+    and q to quit. The cluster keeps running after you quit.
 
     Examples:
       kvctl dashboard
-      kvctl dashboard --read-only              only look
-      kvctl dashboard --record monday.kvrec    keep what is seen
-      kvctl dashboard --replay monday.kvrec    see it again; left and right jump
-      kvctl dashboard --replay monday.kvrec --cast monday.cast    for asciinema
-      kvctl dashboard --web                    in a browser, on this machine, to look only
+      kvctl dashboard --read-only              monitor only
+      kvctl dashboard --record monday.kvrec    record the session
+      kvctl dashboard --replay monday.kvrec    replay it; seek with left and right
+      kvctl dashboard --replay monday.kvrec --cast monday.cast    export for asciinema
+      kvctl dashboard --web                    view it in a local browser
     """
     refuse_together(record=look.record, replay=look.replay, web=look.web and not look.replay)
     if look.cast is not None and (look.replay is None or look.web):
-        raise InvalidRequestError("--cast belongs to --replay.")
+        raise InvalidRequestError("--cast requires --replay and cannot be used with --web")
     if not look.web and (look.port is not None or look.writable):
-        raise InvalidRequestError("--port and --writable belong to --web.")
+        raise InvalidRequestError("--port and --writable require --web")
     if run.options.no_color:
         os.environ["NO_COLOR"] = "1"  # the one way Textual can be told
     if look.cast is None and not look.web:
@@ -88,7 +89,7 @@ def dashboard(run: Invocation, *, look: Look) -> ExitCode:
         ascii_only=look.ascii,
     )
     if look.web:
-        title = f"kvctl dashboard of {look.replay or cluster}"
+        title = f"kvctl dashboard: {look.replay or cluster}"
         serve(command, port=look.port or DEFAULT_PORT, title=title, tell=run.out.note)
     elif look.replay is not None and look.cast is not None:
         _cast(run, command, look.replay, look.cast)
@@ -124,10 +125,10 @@ def _cast(run: Invocation, command: str, replay: Path, out: Path) -> None:
     """Play the recording on a terminal that nobody sees, and write down what it shows."""
     recording = read_recording(replay)
     seconds = (recording.ended_ms - recording.began_ms) / 1000
-    run.out.note(f"this takes {seconds:.0f} s, as the recording did.")
+    run.out.note(f"exporting the recording in real time; this takes {seconds:.0f}s")
     with out.open("x", encoding="utf-8") as file:
         pieces = write_cast(file, shlex.split(command), seconds=seconds, title=replay.stem)
-    run.out.note(f"{pieces} pictures are in {out}; asciinema play shows them.")
+    run.out.note(f"wrote {counted(pieces, 'frame')} to {out}; view the file with `asciinema play`")
 
 
 def watching_app(name: str, **options: Any) -> KvctlApp:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from kvctl.dashboard.view.questions.event_words import listed_with_and
 from kvctl.output.documents.cluster import GossipDocument, RingDocument
 from kvctl.output.documents.replication import HintsDocument
 from kvctl.output.text.command_lines import kvctl_command
@@ -26,10 +27,10 @@ _LEAF_COST_BYTES_MAX = 3000
 
 
 _QUORUM_AT = {
-    "": "a write waits for W={w} of them, a read for R={r}",
-    "quorum": "a write waits for W={w} of them, a read for R={r}, in whatever data center",
-    "local": "a write and a read wait for a majority of those in one data center",
-    "each": "a write waits for a majority in every data center, a read for one in its own",
+    "": "A write waits for W={w} of the replicas, and a read waits for R={r}.",
+    "quorum": "A write waits for W={w} of the replicas and a read for R={r}, in any data center.",
+    "local": "Reads and writes wait for a majority of the replicas in one data center.",
+    "each": "A write waits for a majority in every data center, and a read for a local majority.",
 }
 
 
@@ -40,60 +41,54 @@ def explain_place(
     name, position, partition = key.decode(), hash_of(key)[0], ring.partition_of(key)
     primaries, fallbacks = ring.preference_list(partition)
     others = f", then {', '.join(fallbacks)}" if fallbacks else ""
-    yield f"1. hash: MurmurHash3 of {name!r} is {position:#018x}, a place on a circle of 2^64."
+    yield f"1. Key {name!r} hashes to token {position:#018x} (MurmurHash3, on a ring of 2^64)."
+    yield f"2. The token falls in range {partition}, one of {ring.partitions} equal token ranges."
+    yield f"3. The preference list for range {partition} is {', '.join(primaries)}{others}."
+    yield f"   The primary replicas, which store the key, are the first N={ring.n} on the list."
+    yield "4. Ranges are assigned in advance so that each node gets its share (see `kvctl ring`)."
     yield (
-        f"2. partition: the circle is cut into {ring.partitions} equal parts; the key lies in "
-        f"part {partition}."
+        "   The replicas of a range are on different nodes, and in different zones if there are "
+        "enough zones."
     )
-    yield (
-        f"3. preference list: {', '.join(primaries)}{others}. The first N={ring.n} own the part "
-        "and keep its replicas."
-    )
-    yield (
-        "4. why these: the parts were dealt out in advance, so that every node has its share "
-        "(kvctl ring) and no two replicas of a part lie on one node, nor in one zone if there are "
-        "enough zones. All nodes know the same list."
-    )
-    waits = _QUORUM_AT[level].format(w=quorum.w, r=quorum.r)
-    yield f"5. quorum: {waits}; any node takes the request and passes it on."
+    yield "   Every node knows the same preference lists, so any node can accept a request."
+    yield f"5. {_QUORUM_AT[level].format(w=quorum.w, r=quorum.r)}"
     if not fallbacks:
-        yield "6. stand-ins: none, every node is an owner."
+        yield "6. The key has no fallback nodes, because every node is a primary replica."
     elif quorum.mode == "strict":
-        yield "6. stand-ins: none in strict mode; with too few owners the request is refused."
-    else:
-        first = "the first other node of its data center" if level else fallbacks[0]
         yield (
-            f"6. stand-ins: if an owner is away, {first} takes its place and keeps a hint "
-            "for it. The order is that in which the next parts, clockwise, name other nodes."
+            "6. Strict mode does not use fallback nodes, so a request fails if too few primary "
+            "replicas are reachable."
         )
+    else:
+        first = "the first fallback node in its data center" if level else fallbacks[0]
+        yield f"6. If a primary replica is unreachable, {first} takes its place and stores a hint."
+        yield "   Fallback nodes are chosen in the order they appear clockwise around the ring."
 
 
 def explain_ring(document: RingDocument, n: int) -> Iterator[str]:
     """What the ring is, and why a node owns so much of it. `n`: owners of each partition."""
     yield (
-        "the ring is the circle of all hashes of keys, cut into "
-        f"{document.partitions} equal partitions. A key lies in the partition of its hash: "
-        "kvctl where KEY --explain."
+        "The ring is the space of all key hashes, divided into "
+        f"{document.partitions} equal token ranges."
     )
+    yield "A key belongs to the range that contains its hash (see `kvctl where KEY --explain`)."
     replicas = sum(owner.replicas for owner in document.owners)
     yield (
-        f"each partition has {n} owners, on different nodes: that makes {replicas} replicas to "
-        "deal out. A node gets so many of them as its capacity is a part of all capacities "
-        "(TARGET); each of them is one of its virtual nodes."
+        f"The replication factor is {n}, so the ring has {replicas} range replicas, also called "
+        "virtual nodes."
     )
+    yield "The replicas of a range are always on different nodes."
+    yield "Each node is assigned replicas in proportion to its capacity (the TARGET column)."
     most = max(document.owners, key=lambda owner: owner.share - owner.target)
     yield (
-        f"furthest above its target is {most.node}, with {most.replicas} replicas: "
-        f"{most.share:.2%} where it is entitled to {most.target:.2%}."
+        f"{most.node} has the largest share relative to its target: "
+        f"{counted(most.replicas, 'replica')}, or {most.share:.2%} against a target of "
+        f"{most.target:.2%}."
     )
-    yield (
-        "FIRST is of how many partitions a node is the first owner, whom clients ask first; the "
-        "others hold the same data, and none of them is special."
-    )
-    yield (
-        f"epoch {document.epoch} counts the maps there were: each change of members or capacities "
-        "makes new ones, and moves as little as it can."
-    )
+    yield "The FIRST column counts the ranges for which a node heads the preference list."
+    yield "Clients contact the first replica by default, but all replicas are equal peers."
+    yield f"The epoch ({document.epoch}) is the version number of the cluster topology."
+    yield "A membership or capacity change advances the epoch and moves as little data as possible."
 
 
 def explain_gossip(
@@ -107,38 +102,36 @@ def explain_gossip(
     `details`: since when these viewers think so of these members, and why.
     """
     window = format_duration(suspect_after_ms / 1000)
-    yield (
-        "each node raises its own heartbeat and passes on what it knows of the others; a row is "
-        "what one node believes, not what is true. A time is the age of the last heartbeat."
-    )
-    yield (
-        f"suspect: it gives this node no answer, or its heartbeat is older than {window}. down: "
-        "its heartbeat is that old here, by every path, and a second node says the same of its own "
-        "knowledge: so one bad link takes nobody down."
-    )
+    yield "Each node increments its own heartbeat and gossips the latest heartbeats of its peers."
+    yield "Each row shows the cluster as one node sees it, which may differ from the actual state."
+    yield "The time after a state is the age of the last heartbeat."
+    yield f"A peer is suspect if it does not respond or its heartbeat is more than {window} old."
+    yield f"A peer is down when two nodes have had no heartbeat from it, by any path, for {window}."
+    yield "A single broken link is therefore not enough to mark a node down."
     beliefs = doubts_in(document)
     for (state, viewers), members in beliefs.items():
-        verb, whose = ("is", "its place is") if len(members) == 1 else ("are", "their places are")
-        told = f"{', '.join(members)} {verb} {state} to {', '.join(viewers)}"
+        verb = "considers" if len(viewers) == 1 else "consider"
+        subjects = listed_with_and(members)
+        told = f"{listed_with_and(viewers)} {verb} {subjects} {state}"
         if state == "down":
-            yield f"{told}: {whose} taken by stand-ins, which keep hints."
+            yield f"{told}."
+            yield f"Fallback nodes accept writes for {subjects} and store them as hints."
         elif len(viewers) == 1:
-            yield f"{told} alone, and one node takes nobody down."
+            yield f"Only {told}, and it takes two nodes to mark a peer down."
         else:
+            yield f"{told} because they get no response."
             yield (
-                f"{told}: they get no answer. A node counts as down once two others have had no "
-                f"heartbeat from it for {window} (timing.suspect_after_ms)."
+                f"A suspect node is marked down once two nodes have had no heartbeat from it for "
+                f"{window} (timing.suspect_after_ms)."
             )
         yield from details(members, viewers)
     doubted = {member for members in beliefs.values() for member in members}
     unnoticed = sorted(set(silent) - doubted)
     if unnoticed:
-        yield (
-            f"{', '.join(unnoticed)} did not answer just now. The other nodes do not say so yet: "
-            f"that may take {window}."
-        )
+        yield f"{listed_with_and(unnoticed)} did not respond to this command."
+        yield f"The other nodes have not detected the failure yet, which can take {window}."
     elif not beliefs:
-        yield "here, all agree that nobody is away."
+        yield "No node in this cluster considers a peer suspect or down."
 
 
 def doubts_in(document: GossipDocument) -> dict[tuple[str, tuple[str, ...]], list[str]]:
@@ -157,54 +150,65 @@ def doubts_in(document: GossipDocument) -> dict[tuple[str, tuple[str, ...]], lis
 def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator[str]:
     """What siblings are, and which writes made them. `dots`: of the versions, for a few keys;
     `others`: how many more keys have siblings."""
+    yield "Siblings are concurrent versions of a key: each was written without seeing the others."
     yield (
-        "siblings are versions of one key that were written without knowledge of each other: at "
-        "the same moment, on two sides of a cut network, with an old context, or with --blind. "
-        "All are kept; the store never chooses. A version is named by the node that took the "
-        "write, and its count there."
+        "Siblings come from simultaneous writes, writes on both sides of a network partition, or "
+        "writes with a stale causal context or --blind."
     )
+    yield "The store keeps all siblings and never picks a winner."
+    yield "A version is identified by its coordinator and a counter, such as n1:3."
     for key, versions in dots.items():
         yield (
-            f"{key}: {', '.join(versions[:-1])} and {versions[-1]} had not seen each other. "
-            f"{kvctl_command('why', key)} tells how that came."
+            f"Key {key} has concurrent versions {listed_with_and(versions)}; "
+            f"run `{kvctl_command('why', key)}` to see their history."
         )
     if others:
-        yield f"{others} more of the keys above came to their siblings in one of these ways, too."
+        keys = counted(others, "other key")
+        yield f"{keys} listed above also got siblings in one of these ways."
     if dots:
-        yield "kvctl resolve KEY settles one; a put replaces all that it can read."
+        yield "Run `kvctl resolve KEY` to resolve the siblings of a key."
+        yield "A put also replaces all the siblings that it can read."
     else:
-        yield "here, no key has siblings."
+        yield "No keys in this cluster have siblings."
 
 
 def explain_hints(document: HintsDocument) -> Iterator[str]:
     """What a hint is, and who waits for whom."""
-    yield (
-        "a hint is a write kept by one node for another that could not be reached: the holder "
-        "brings it home as soon as the target answers, and then forgets it."
-    )
+    yield "A hint is a write that one node (the holder) stores for an unreachable replica."
+    yield "The holder delivers the hint as soon as the replica responds again, and then deletes it."
     for queue in document.queues:
-        held = ", and delivery is on hold (kvctl hints release)" if queue.held else ""
+        age = format_duration(max(queue.oldest_ms, 1) / 1000)
+        oldest = "which" if queue.count == 1 else "the oldest of which"
         yield (
-            f"{queue.holder} keeps {counted(queue.count, 'write')} for {queue.target}, the oldest "
-            f"for {format_duration(max(queue.oldest_ms, 1) / 1000)}{held}."
+            f"{queue.holder} has {counted(queue.count, 'hint')} for {queue.target}, "
+            f"{oldest} is {age} old."
         )
+        if queue.held:
+            yield (
+                f"Delivery from {queue.holder} to {queue.target} is paused; "
+                "run `kvctl hints release` to resume it."
+            )
     if not document.queues:
-        yield "here, nothing waits; kvctl events --kind hint_stored,hint_delivered shows what did."
+        yield "No hints are pending in this cluster."
+        yield "Run `kvctl events --kind hint_stored,hint_delivered` to see earlier hints."
 
 
 def explain_pairs(rows: Sequence[ComparisonRow]) -> Iterator[str]:
     """What a comparison by Merkle trees sent, and what it saved."""
+    yield "A Merkle tree summarizes the data on a node as a hierarchy of hashes."
     yield (
-        "a Merkle tree holds hashes of hashes: two nodes compare the root, then only the branches "
-        "that differ, then the keys in those leaves. Equal data costs one small question."
+        "Two nodes compare their root hashes, descend only into the branches that differ, and then "
+        "compare the keys in the leaves that differ."
     )
+    yield "If the replicas are in sync, the comparison takes a single small request."
     for row in rows:
         if row.state != "interrupted":
-            yield f"{row.a} and {row.b}{_found(row)}: {_cost(row)}."
+            yield from _found(row)
+            yield _cost(row)
     if any(_is_mostly_hashes(row) for row in rows):
         yield (
-            "why so much for so few keys: the hashes on the way to one differing leaf take about "
-            "2 kB, however small its keys are. The more is stored, the more is saved."
+            "Finding one differing leaf takes about 2 kB of hashes, however small its keys are, so "
+            "the savings grow with the amount of data stored."
         )
 
 
@@ -215,27 +219,30 @@ def _is_mostly_hashes(row: ComparisonRow) -> bool:
     return few and small and row.bytes > row.full_copy_bytes / 10
 
 
-def _found(row: ComparisonRow) -> str:
+def _found(row: ComparisonRow) -> Iterator[str]:
     """Pairs are repaired at the same time, so one may find mended what it saw differ."""
+    pair = f"{row.a} and {row.b}"
     leaves = counted(row.leaves_differing, "leaf", "leaves")
     keys = counted(row.keys_differing, "key")
     if not row.keys_differing:
-        same = f" hold the same in {row.partitions} partitions"
-        mended = f"; {leaves} differed at first, but others had mended the keys meanwhile"
-        return same + mended if row.leaves_differing else same
-    if row.state != "repaired":
-        return f": {leaves} and {keys} differ, nothing was moved"
-    if not row.keys_repaired:
-        return f": {keys} differed at first, but others had mended all before they were merged here"
-    rest = ", others had mended the rest" if row.keys_repaired < row.keys_differing else ""
-    return f": {leaves} and {keys} differed, {row.keys_repaired:,} merged here{rest}"
+        yield f"{pair} are in sync across {counted(row.partitions, 'shared range')}."
+        if row.leaves_differing:
+            yield f"{leaves} differed at first, but a concurrent repair had already fixed the keys."
+    elif row.state != "repaired":
+        yield f"{pair} differ on {keys} in {leaves}; nothing was repaired."
+    elif not row.keys_repaired:
+        yield f"{pair} differed on {keys}, but a concurrent repair synchronized them first."
+    else:
+        yield f"{pair} differed on {keys} in {leaves} and repaired {row.keys_repaired:,}."
+        if row.keys_repaired < row.keys_differing:
+            yield "A concurrent repair had already fixed the rest."
 
 
 def _cost(row: ComparisonRow) -> str:
     kinds = " of hashes, keys and records" if row.state == "repaired" else " of hashes and keys"
-    sent = f"{row.bytes:,} bytes{kinds if row.keys_differing else ''} were sent"
+    sent = f"{row.a} and {row.b} exchanged {row.bytes:,} bytes{kinds if row.keys_differing else ''}"
     if row.full_copy_bytes <= row.bytes:
-        return f"{sent}; so little is stored that a full copy would have taken no more"
+        return f"{sent}; with so little data, a full copy would not have been any larger."
     saved = 1 - row.bytes / row.full_copy_bytes
-    share = f"{saved:.1%}" if saved < 0.999 else "more than 99.9%"  # never all of it
-    return f"{sent}, where a full copy takes {row.full_copy_bytes:,}: {share} saved"
+    share = f"{saved:.1%}" if saved < 0.999 else "over 99.9%"  # never all of it
+    return f"{sent}, {share} less than a full copy ({row.full_copy_bytes:,} bytes)."

@@ -17,6 +17,7 @@ from kvctl.cluster.observe.facts import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP,
 from kvctl.cluster.observe.node_files import events_told
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.dashboard.view.drawing.space_time import clock_time
+from kvctl.dashboard.view.questions.event_words import listed_with_and
 from kvctl.output.documents.cluster import BeliefDocument, GossipDocument, WaitDocument
 from kvctl.output.terminal.output import Table
 from kvctl.output.text.durations import format_duration
@@ -28,10 +29,10 @@ from kvctl_node.protocol.status import MemberBelief
 _CONDITIONS = ("ready", "converged", "hints=0", "noticed")
 _TOLD = {"member_suspected": "suspected", "member_down": "down"}
 _PROCESS = {
-    DEAD: "the process of {0} is dead: {1}. kvctl start {0} starts it.",
-    STOPPED: "{0} is stopped; kvctl start {0} starts it.",
-    PAUSED: "the process of {0} is paused; kvctl resume {0} lets it go on.",
-    UNRESPONSIVE: "the process of {0} is there and answers nobody; kvctl logs {0} may say why.",
+    DEAD: "{0} is dead ({1}); run `kvctl start {0}` to restart it.",
+    STOPPED: "{0} is stopped; run `kvctl start {0}` to start it.",
+    PAUSED: "{0} is paused; run `kvctl resume {0}` to resume it.",
+    UNRESPONSIVE: "{0} is running but not responding; check `kvctl logs {0}` for the cause.",
 }
 Since = Mapping[tuple[str, str], Sequence[NodeEvent]]
 """(Viewer, member) → what the viewer has told of its doubts since it last heard of the member."""
@@ -41,12 +42,13 @@ Since = Mapping[tuple[str, str], Sequence[NodeEvent]]
 def gossip(run: Invocation, *, explain: Explain = False) -> None:
     """Show which peers each node considers up, suspect or down.
 
-    States: up, suspect, down, left. One row per node that answers; behind a state that is not up
-    stands how old the last sign of life is. kvctl status shows the facts.
+    Each row shows how one responding node sees its peers: up, suspect, down or left. Suspect and
+    down are followed by the age of the last heartbeat. A node's view can be out of date; use
+    `kvctl status` for the actual state of each process.
 
     Examples:
       kvctl gossip
-      kvctl gossip --explain      what suspect and down mean, and of whom it is said
+      kvctl gossip --explain      explain why a node is suspect or down
       kvctl gossip -o json | jq .views.n1.n3.state
     """
     directory, config = run.open_cluster()
@@ -78,9 +80,9 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
         told = explain_gossip(document, config.timing.suspect_after_ms, silent, details)
         run.out.explain(told)
     if silent:
-        run.out.note(f"no answer from {', '.join(silent)}.")
+        run.out.note(f"no response from {', '.join(silent)}")
     if not explain and doubts_in(document):
-        run.out.told("hint: kvctl gossip --explain tells since when, and why.")
+        run.out.told("hint: run `kvctl gossip --explain` to see why a node is suspect or down")
 
 
 def _belief(belief: MemberBelief | None) -> str:
@@ -97,21 +99,21 @@ def wait(
     condition: Annotated[
         list[str],
         "CONDITION",
-        "ready, converged, hints=0, noticed or 'seen n3=down'.",
+        "Condition to wait for: ready, converged, hints=0, noticed or 'seen n3=down'.",
         lambda cluster: [*_CONDITIONS, *(f"seen {one}=down" for one in known_nodes(cluster))],
     ],
 ) -> None:
     """Wait until the cluster meets a condition.
 
-    Waits up to --timeout (default: 30s), and ends with 124 when that was in vain, saying what was
-    still missing.
+    If the condition is not met within --timeout (default: 30s), reports what is still missing and
+    exits with code 124.
 
     Examples:
-      kvctl wait ready                        every node serves and sees every other
-      kvctl wait converged --timeout 1m       no hints, views agree, all replicas equal
-      kvctl wait hints=0                      every hint is delivered
-      kvctl wait 'seen n3=down'               all other nodes think n3 is down
-      kvctl wait noticed                      no node counts on one that it cannot reach
+      kvctl wait ready                     all nodes are up and can reach each other
+      kvctl wait converged --timeout 1m    no hints, gossip agrees, replicas match
+      kvctl wait hints=0                   all hints have been delivered
+      kvctl wait 'seen n3=down'            all other nodes have marked n3 down
+      kvctl wait noticed                   all nodes have detected unreachable peers
     """
     text = " ".join(condition)
     run.note_if_stopped()
@@ -119,7 +121,7 @@ def wait(
     if run.out.is_json:
         run.out.json_line(WaitDocument(text, round(seconds, 3)))
     else:
-        run.out.told(f"{text} after {format_duration(seconds)}.")
+        run.out.told(f"condition {text!r} met after {format_duration(seconds)}")
 
 
 # ------------------------------------------------------------------ suspicion
@@ -130,7 +132,7 @@ def _details(
     status: ClusterStatus, since: Since, members: Sequence[str], viewers: Sequence[str]
 ) -> Iterator[str]:
     if told := since_when(members, viewers, since):
-        yield f"{told}."
+        yield f"{listed_with_and(members)} {'has' if len(members) == 1 else 'have'} been {told}."
     yield from causes_of(members, viewers, status, status.in_force)
 
 
@@ -147,8 +149,8 @@ def doubts_told(directory: ClusterDirectory, viewers: Iterable[str]) -> Since:
 
 
 def since_when(members: Sequence[str], viewers: Sequence[str], since: Since) -> str:
-    """`suspected since 12:03:04.120 (no direct contact), down since 12:03:06.001`, by whoever was
-    first; "" if no event is left of it."""
+    """`suspected since 12:03:04.120 (no direct contact) and down since 12:03:06.001`, by the first
+    viewer; "" if no event is left of it."""
     events = [event for pair in product(viewers, members) for event in since.get(pair, ())]
     parts = []
     for kind, word in _TOLD.items():
@@ -158,7 +160,7 @@ def since_when(members: Sequence[str], viewers: Sequence[str], since: Since) -> 
             because = first.fields.get("because")
             why = f" ({because})" if because else ""
             parts.append(f"{word} since {clock_time(first.at_ms)}{why}")
-    return ", ".join(parts)
+    return " and ".join(parts)
 
 
 def causes_of(
@@ -171,7 +173,7 @@ def causes_of(
     known = {node.id: node for node in status.nodes if node.id in members}
     for member, node in known.items():
         if node.state in _PROCESS:
-            yield _PROCESS[node.state].format(member, node.reason)
+            yield _PROCESS[node.state].format(member, node.reason.rstrip("."))
     running = sorted(member for member, node in known.items() if node.state == UP)
     if not running:
         return
@@ -179,12 +181,12 @@ def causes_of(
     guilty = [fault for fault in faults if between.intersection(fault.links)]
     for fault in guilty:
         yield (
-            f"the fault {fault.id} lies between them ({effect_of(fault)}: {links_of(fault)}); "
-            f"kvctl heal {fault.id} lifts it."
+            f"Fault {fault.id} affects the links between these nodes "
+            f"({effect_of(fault)}: {links_of(fault)}); run `kvctl heal {fault.id}` to remove it."
         )
     if not guilty:
-        verb = "runs and answers" if len(running) == 1 else "run and answer"
+        verb, pronoun = ("responds", "it") if len(running) == 1 else ("respond", "they")
         yield (
-            f"{', '.join(running)} {verb} kvctl, and no fault lies between them: too slow "
-            "for a while, or just coming back."
+            f"{listed_with_and(running)} {verb} to kvctl and no injected fault affects these "
+            f"links, so {pronoun} may have been slow for a while or may have just come back."
         )

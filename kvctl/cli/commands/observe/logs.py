@@ -38,9 +38,9 @@ from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent, read_event
 
 POLL_INTERVAL_S = 0.2
 
-Tail = Annotated[int | None, "-n", "--tail", "Begin with the last so many lines only.", Between(0)]
-Follow = Annotated[bool, "-f", "--follow", "Go on with what is written from now on."]
-Since = Annotated[Seconds | None, "Begin with what is not older than this, such as 5m."]
+Tail = Annotated[int | None, "-n", "--tail", "Show only the last N lines.", Between(0)]
+Follow = Annotated[bool, "-f", "--follow", "Keep printing new lines as they are written."]
+Since = Annotated[Seconds | None, "Maximum age of the lines to show, such as 5m."]
 Line = tuple[Any, str, Any]
 """When (what can be compared within one kind of file), which node, and what it wrote."""
 
@@ -48,7 +48,7 @@ Line = tuple[Any, str, Any]
 @command("logs")
 def logs(
     run: Invocation,
-    nodes: Annotated[Names, "NODE", "Only these nodes.", known_nodes] = (),
+    nodes: Annotated[Names, "NODE", "Nodes to show (default: all).", known_nodes] = (),
     *,
     follow: Follow = False,
     tail: Tail = None,
@@ -56,7 +56,7 @@ def logs(
 ) -> None:
     """Print node logs in chronological order.
 
-    Times are those of this machine's time zone, as everywhere; with -o json they are UTC.
+    Timestamps are in the local time zone, or in UTC with -o json.
 
     Examples:
       kvctl logs
@@ -87,34 +87,38 @@ def events(
     run: Invocation,
     *,
     follow: Follow = False,
-    node: Annotated[Names, "NODE,...", "Only of these nodes.", known_nodes] = (),
-    key: Annotated[bytes | None, "K", "Only about this key."] = None,
-    kind: Annotated[Names, "KIND,...", "See kvctl help events.", among(EVENT_KINDS)] = (),
+    node: Annotated[Names, "NODE,...", "Show only events from these nodes.", known_nodes] = (),
+    key: Annotated[bytes | None, "K", "Show only events for this key."] = None,
+    kind: Annotated[
+        Names, "KIND,...", "Event kinds to show; see `kvctl help events`.", among(EVENT_KINDS)
+    ] = (),
     tail: Tail = None,
     since: Since = None,
 ) -> None:
     """Print structured node events in chronological order.
 
-    Single writes are told of, too, but only a few a second of a flood. A terminal leaves out
-    comparisons of replicas that found nothing, unless --kind merkle_round asks for them.
+    Individual writes are included, but under heavy load only a few per second are recorded. On a
+    terminal, anti-entropy exchanges that found no differences are hidden unless you pass
+    --kind merkle_round.
 
     Examples:
-      kvctl events -f                        everything, as it happens
-      kvctl events --key user:1              the story of one key
-      kvctl events -f -o jsonl | jq .kind    for programs
-      kvctl events --tail 50 -o mermaid      as a diagram; -o shiviz for ShiViz
+      kvctl events -f                        follow events as they happen
+      kvctl events --key user:1              events for one key
+      kvctl events -f -o jsonl | jq .kind    machine-readable output
+      kvctl events --tail 50 -o mermaid      sequence diagram (or -o shiviz)
     """
     is_drawn = run.out.format in DIAGRAMS
     if is_drawn and follow:
         raise InvalidRequestError(
-            f"-o {run.out.format} draws what has happened, so it cannot follow.",
-            hint="leave out -f; --tail 50 draws the last events.",
+            f"-o {run.out.format} cannot be used with --follow",
+            hint="remove --follow; use --tail 50 to draw the most recent events",
         )
     for one in kind:
         if one not in EVENT_KINDS:
             raise InvalidRequestError(
-                f"there are no events of the kind {one!r}.",
-                hint=did_you_mean(one, EVENT_KINDS) or "kvctl help events lists the kinds.",
+                f"unknown event kind {one!r}",
+                hint=did_you_mean(one, EVENT_KINDS)
+                or "see `kvctl help events` for the event kinds",
             )
     if key is not None:
         check_key(key, run.open_cluster()[1].limits.key_bytes_max)
@@ -151,7 +155,7 @@ def _draw(run: Invocation, events: list[NodeEvent], nodes: list[str]) -> None:
         run.out.content(mermaid_diagram(events, nodes, details).encode())
         return
     run.out.content(shiviz_log(events, details).encode())
-    run.out.note(f"ShiViz reads it with {SHIVIZ_PATTERN}")
+    run.out.note(f"use this log parsing expression in ShiViz: {SHIVIZ_PATTERN}")
 
 
 def _lines_of(
@@ -179,7 +183,7 @@ def _lines_of(
             try:
                 files.look_for_nodes()
             except ClusterNotFoundError:
-                run.out.note("the cluster was deleted, so nothing more will come.")
+                run.out.note("stopped following because the cluster was deleted")
                 return
             except (ConfigError, InvalidRequestError):
                 continue  # who was meant has left; what is told of it was read

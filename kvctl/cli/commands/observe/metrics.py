@@ -49,20 +49,20 @@ _RATES = {"bytes": "Bps", "seconds": "percentunit"}
 def metrics(
     run: Invocation,
     *,
-    listen: Annotated[str | None, "[HOST]:PORT", "Serve them over HTTP, at /metrics."] = None,
-    grafana: Annotated[bool, "Print a dashboard for Grafana instead."] = False,
-    alerts: Annotated[bool, "Print alerting rules for Prometheus instead."] = False,
+    listen: Annotated[str | None, "[HOST]:PORT", "Serve the metrics over HTTP at /metrics."] = None,
+    grafana: Annotated[bool, "Print a Grafana dashboard definition."] = False,
+    alerts: Annotated[bool, "Print Prometheus alerting rules."] = False,
 ) -> None:
     """Print node metrics in OpenMetrics format.
 
-    Always that format, whatever -o says; over HTTP the older one, too, for who asks for it. A node
-    that does not answer has its state and nothing else. Without a host, --listen means the loopback
-    interface.
+    The -o option has no effect. With --listen, clients that do not request OpenMetrics get the
+    Prometheus text format, and the host defaults to the loopback interface. If a node does not
+    respond, only its state and ring share are reported.
 
     Examples:
       kvctl metrics | grep kvctl_hints
-      kvctl metrics --listen :9464             for Prometheus, until Ctrl-C
-      kvctl metrics --grafana > kvctl.json     a dashboard to import
+      kvctl metrics --listen :9464             serve Prometheus until Ctrl-C
+      kvctl metrics --grafana > kvctl.json     dashboard to import into Grafana
       kvctl metrics --alerts > kvctl.rules.yml
     """
     refuse_together(listen=listen, grafana=grafana, alerts=alerts)
@@ -91,14 +91,16 @@ def _serve(run: Invocation, address: str) -> None:
     except (UnicodeError, OSError) as error:
         if isinstance(error, UnicodeError | gaierror) or error.errno == EADDRNOTAVAIL:
             raise InvalidRequestError(
-                f"{host} is no address of this machine.", hint="for example --listen :9464."
+                f"cannot listen on {host}: not a local address",
+                hint="omit the host to use the loopback interface, as in --listen :9464",
             ) from error
         raise PortTakenError(
-            f"cannot listen on {host}:{port}: {error.strerror}.", hint="choose another port."
+            f"cannot listen on {host}:{port}: {error.strerror}", hint="choose another port"
         ) from error
     with server:
         shown = f"[{host}]" if ":" in host else host
-        run.out.note(f"http://{shown}:{server.server_address[1]}/metrics; Ctrl-C ends it.")
+        url = f"http://{shown}:{server.server_address[1]}/metrics"
+        run.out.note(f"serving metrics at {url}; press Ctrl-C to stop")
         server.serve_forever(poll_interval=0.1)
 
 

@@ -17,6 +17,7 @@ from kvctl.dashboard.view.questions.merkle_descent import KeySeen, Level, Pair, 
 from kvctl.errors import ExitCode
 from kvctl.output.documents.replication import HintsDocument, RepairDocument
 from kvctl.output.terminal.output import Columns, OutputFormat, Table, cells_of, one_line
+from kvctl.output.text.counts import counted
 from kvctl.output.text.durations import format_duration
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
@@ -25,7 +26,7 @@ KEYS_NAMED = 5
 _COMPARISON: Columns = {
     "A": "a",
     "B": "b",
-    ">PARTITIONS": "partitions",
+    ">RANGES": "partitions",
     ">LEAVES DIFFER": "leaves_differing",
     ">KEYS DIFFER": "keys_differing",
     ">REPAIRED": "keys_repaired",
@@ -51,44 +52,48 @@ _HINTS: Columns = {
 def hints(
     run: Invocation,
     action: Annotated[
-        Literal["hold", "release"] | None, "[hold|release]", "Stop delivery, or resume it."
+        Literal["hold", "release"] | None,
+        "[hold|release]",
+        "`hold` pauses hint delivery and `release` resumes it.",
     ] = None,
     *,
     explain: Explain = False,
 ) -> None:
     """Show the hints stored for unreachable nodes.
 
-    HOLDER stands in for TARGET and pushes them there when it is back. A hold lasts until release,
-    or until the node restarts.
+    The HOLDER node stores writes that the TARGET node missed, and delivers them when the target is
+    reachable again. A hold lasts until you release it or the holder restarts.
 
     Examples:
-      kvctl hints             what waits where for whom
-      kvctl hints hold        deliver nothing for now, to look at it
-      kvctl hints release     deliver again
+      kvctl hints             list pending hints by holder and target
+      kvctl hints hold        pause delivery so that you can inspect the hints
+      kvctl hints release     resume delivery
     """
     replicas = run.cluster().replicas
     document = replicas.hints() if action is None else replicas.hold_hints(action == "hold")
     _show_hints(run, document, is_asked_for=action is None)
     if action is not None:
-        is_held = "delivery is held until kvctl hints release."
-        run.out.told(is_held if action == "hold" else "hints are delivered again.")
+        is_held = "paused hint delivery; run `kvctl hints release` to resume it"
+        run.out.told(is_held if action == "hold" else "resumed hint delivery")
     if explain:
         run.out.explain(explain_hints(document))
     if document.silent:
         run.out.warn(
-            f"no answer from {', '.join(document.silent)}: what is kept there is not shown."
+            f"no response from {', '.join(document.silent)}; any hints stored there are not listed"
         )
 
 
 @command("handoff", goes_on=True)
 def handoff(
     run: Invocation,
-    nodes: Annotated[Names, "NODE", "The holders that push (default: all).", known_nodes] = (),
+    nodes: Annotated[
+        Names, "NODE", "Nodes whose hints to deliver (default: all).", known_nodes
+    ] = (),
 ) -> ExitCode:
     """Deliver pending hints now and wait until none remain.
 
-    Ends with 1 and says what is left when it cannot be delivered: the target is away, or delivery
-    is held.
+    If some hints cannot be delivered because their target is unreachable or delivery is paused,
+    lists them and exits with code 1.
 
     Examples:
       kvctl handoff
@@ -97,15 +102,18 @@ def handoff(
     left = run.cluster().replicas.push_hints(*nodes, timeout_s=run.wait_timeout_s)
     _show_hints(run, left, is_asked_for=False)
     if left.silent:
-        run.out.warn(f"no answer from {', '.join(left.silent)}: what is kept there stays there.")
+        run.out.warn(
+            f"no response from {', '.join(left.silent)}; any hints stored there were not delivered"
+        )
     if left.queues:
         words = "; ".join(
-            f"{one.count} from {one.holder} for {one.target}{' (held)' if one.held else ''}"
+            f"{one.count} from {one.holder} to {one.target}{' (held)' if one.held else ''}"
             for one in left.queues
         )
         run.out.warn(
-            f"not delivered: {words}.",
-            hint="kvctl gossip shows who is away; kvctl hints release ends a hold.",
+            f"undelivered hints: {words}",
+            hint="run `kvctl gossip` to find unreachable nodes, "
+            "or `kvctl hints release` if delivery is paused",
         )
     return ExitCode.NO if left.queues or left.silent else ExitCode.DONE
 
@@ -114,9 +122,10 @@ def _show_hints(run: Invocation, document: HintsDocument, *, is_asked_for: bool)
     show = run.out.result if is_asked_for else run.out.done
     show(document, Table.of(document.queues, _HINTS), document.queues)
     if not document.queues:
-        run.out.told("no hints.")
+        run.out.told("no pending hints")
     if document.dropped:
-        run.out.note(f"{document.dropped} hints were dropped; kvctl repair does their work.")
+        dropped = counted(document.dropped, "hint was", "hints were")
+        run.out.note(f"{dropped} dropped; run `kvctl repair` to synchronize the replicas")
 
 
 # ------------------------------------------------------------------ Merkle trees
@@ -125,20 +134,20 @@ def _show_hints(run: Invocation, document: HintsDocument, *, is_asked_for: bool)
 @command("merkle")
 def merkle(
     run: Invocation,
-    one: Annotated[str, "NODE", "The node that asks.", known_nodes],
-    other: Annotated[str, "NODE", "The one it asks.", known_nodes],
+    one: Annotated[str, "NODE", "Node that runs the comparison.", known_nodes],
+    other: Annotated[str, "NODE", "Node to compare it with.", known_nodes],
     *,
-    partition: Annotated[int | None, "P", "Only this partition.", Between(0)] = None,
-    check: Annotated[bool, "Exit with 1 if they differ."] = False,
+    partition: Annotated[int | None, "P", "Compare only this token range.", Between(0)] = None,
+    check: Annotated[bool, "Exit with code 1 if the nodes differ."] = False,
     explain: Explain = False,
 ) -> ExitCode:
     """Compare two nodes' Merkle trees without repairing them.
 
     Examples:
-      kvctl merkle n1 n2                   how far apart are they
-      kvctl merkle n1 n2 --partition 17    only one partition, with all leaves
-      kvctl merkle n1 n2 --check           exit code 1 if they differ
-      kvctl merkle n1 n2 --explain         which keys differ, and how that was found
+      kvctl merkle n1 n2                   count the keys that differ
+      kvctl merkle n1 n2 --partition 17    compare all leaves of one token range
+      kvctl merkle n1 n2 --check           exit with code 1 if the nodes differ
+      kvctl merkle n1 n2 --explain         show how differing keys are found
     """
     cluster = run.cluster()
     row = cluster.replicas.compare(one, other, partition, timeout_s=run.wait_timeout_s)
@@ -146,7 +155,7 @@ def merkle(
     rows = [] if row is None else [row]
     run.out.result(row or ComparisonRow(a=one, b=other, state="equal"), _compared(run, rows))
     if row is None:
-        run.out.note(f"{one} and {other} share no partition.")
+        run.out.note(f"{one} and {other} have no token ranges in common")
     if explain:
         run.out.explain(explain_pairs(rows))
         if row is not None and row.keys_differing:
@@ -159,21 +168,24 @@ def merkle(
 @command("repair", goes_on=True)
 def repair(
     run: Invocation,
-    nodes: Annotated[Names, "NODE", "Only these, with all others.", known_nodes] = (),
+    nodes: Annotated[
+        Names, "NODE", "Nodes to repair against all peers (default: all).", known_nodes
+    ] = (),
     *,
-    dc: Annotated[str, "DC", "Bring to this data center all that it lacks.", known_centers] = "",
-    watch: Annotated[bool, "Show how far each pair is."] = False,
+    dc: Annotated[str, "DC", "Data center to bring up to date.", known_centers] = "",
+    watch: Annotated[bool, "Show the progress of each pair of nodes."] = False,
     explain: Explain = False,
 ) -> ExitCode:
     """Run anti-entropy repair to synchronize replicas.
 
-    Returns when it is done. Ends with 1 if a pair was interrupted.
+    Waits until the repair finishes. Exits with code 1 if the repair of any pair of nodes was
+    interrupted. With --dc, each token range is compared only once with each remote data center.
 
     Examples:
-      kvctl repair              every pair of nodes
-      kvctl repair n3           n3 with every other node
-      kvctl repair --dc b       what the data center b lacks, once over each link
-      kvctl repair --watch      with the progress of each pair
+      kvctl repair              repair every pair of nodes
+      kvctl repair n3           repair n3 against every other node
+      kvctl repair --dc b       bring data center b up to date
+      kvctl repair --watch      show progress
     """
     shown: list[ComparisonRow] = []
 
@@ -213,7 +225,7 @@ def _compared(run: Invocation, rows: Iterable[ComparisonRow]) -> Table:
 def _warn_of_interrupted(run: Invocation, rows: Iterable[ComparisonRow]) -> ExitCode:
     interrupted = [row for row in rows if row.state == "interrupted"]
     for row in interrupted:
-        run.out.warn(f"{row.a} and {row.b} were not compared: {row.reason}.")
+        run.out.warn(f"comparison of {row.a} and {row.b} was interrupted: {row.reason}")
     return ExitCode.NO if interrupted else ExitCode.DONE
 
 
@@ -227,14 +239,14 @@ def explain_way(nodes: NodeCommands, pair: Pair, partition: int | None) -> Itera
         name = one_line(key.key.encode())
         if at == 0:
             steps = " > ".join([*place.path, f"key {name}"])
-            yield f"the way to {name}: {steps}; everywhere else the hashes are equal."
+            yield f"The comparison found {name} by following the hashes that differ: {steps}."
         held = [
-            f"{node} has {f'the clock {clock}' if clock else 'no copy'}"
+            f"{f'has vector clock {clock}' if clock else 'is missing'} on {node}"
             for node, clock in zip(pair, key.clocks, strict=True)
         ]
-        yield f"{name}: {', '.join(held)}."
+        yield f"Key {name} {' and '.join(held)}."
     if len(found) > KEYS_NAMED:
-        yield "more keys differ; kvctl repair merges them all."
+        yield "More keys differ; run `kvctl repair` to synchronize them all."
 
 
 def _differing(nodes: NodeCommands, place: TreePosition) -> Iterator[tuple[TreePosition, KeySeen]]:

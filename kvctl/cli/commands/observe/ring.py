@@ -29,12 +29,13 @@ from kvctl_node.protocol.admin_messages import GOSSIP, NoArguments
 def ring(run: Invocation, *, explain: Explain = False) -> None:
     """Show each node's share of the token ring.
 
-    A node keeps a replica of so many partitions, and is the FIRST owner of so many of them. SHARE
-    is the part of all replicas it has, TARGET the part that its capacity entitles it to.
+    REPLICAS is the number of token ranges that a node stores, and FIRST is the number for which it
+    heads the preference list. SHARE is the node's fraction of all replicas, and TARGET is the
+    fraction it should have given its capacity.
 
     Examples:
       kvctl ring
-      kvctl ring --explain            what the ring is, and why a node has so much of it
+      kvctl ring --explain            explain how ranges are assigned to nodes
       kvctl ring -o json | jq '.owners[].share'
     """
     config, partition_map, _ = _current_map(run)
@@ -47,7 +48,7 @@ def ring(run: Invocation, *, explain: Explain = False) -> None:
         ">SHARE": lambda owner: f"{owner.share:.2%}",
         ">TARGET": lambda owner: f"{owner.target:.2%}",
     }
-    title = f"epoch {document.epoch}, {document.partitions} partitions, N={partition_map.n}"
+    title = f"epoch {document.epoch}, {document.partitions} token ranges, N={partition_map.n}"
     if config.replicas:
         title += f" ({', '.join(f'{dc}: {n}' for dc, n in config.replicas.items())})"
     run.out.result(document, Table.of(document.owners, columns, title), document.owners)
@@ -58,17 +59,17 @@ def ring(run: Invocation, *, explain: Explain = False) -> None:
 @command("where")
 def where(
     run: Invocation,
-    keys: Annotated[list[bytes], "KEY", "Keys; need not exist."],
+    keys: Annotated[list[bytes], "KEY", "Keys to locate; they do not have to exist."],
     *,
-    without: Annotated[Names, "NODE,...", "Suppose that these are away.", known_nodes] = (),
+    without: Annotated[Names, "NODE,...", "Nodes to treat as unreachable.", known_nodes] = (),
     explain: Explain = False,
 ) -> None:
     """Show the replicas and fallback nodes for a key.
 
     Examples:
-      kvctl where user:1                    owners, then those who would stand in
-      kvctl where user:1 --explain          from the key to its owners, step by step
-      kvctl where user:1 --without n2,n3    who would take the write with n2 and n3 down
+      kvctl where user:1                    primary replicas, then fallback nodes
+      kvctl where user:1 --explain          explain the placement step by step
+      kvctl where user:1 --without n2,n3    placement if n2 and n3 were down
     """
     for key in keys:
         check_key(key, run.open_cluster()[1].limits.key_bytes_max)
@@ -80,9 +81,9 @@ def where(
     is_table = run.out.format is OutputFormat.TABLE
     columns: Columns = {
         "KEY": lambda place: one_line(place.key.encode()),
-        ">PARTITION": "partition",
-        "OWNERS": _owners,
-        "STAND-INS": lambda place: ",".join(place.fallbacks),
+        ">RANGE": "partition",
+        "REPLICAS": _owners,
+        "FALLBACKS": lambda place: ",".join(place.fallbacks),
     }
     if unreachable:
         between = ", " if is_table else ","
@@ -107,7 +108,9 @@ def _tell_away(run: Invocation, owners: set[str]) -> None:
         away = sorted(owners.intersection(nodes.silent(nodes.ask_all(GOSSIP, NoArguments()))))
     if away:
         command = f"kvctl where KEY --without {','.join(away)}"
-        run.out.told(f"no answer from {', '.join(away)} now; {command} shows who stands in.")
+        run.out.told(
+            f"no response from {', '.join(away)}; run `{command}` to see the fallback nodes"
+        )
 
 
 def _owners(place: PlaceDocument) -> str:
@@ -131,5 +134,5 @@ def _current_map(run: Invocation) -> tuple[ClusterConfig, PartitionMap, bool]:
     except (ClusterUnreachableError, UnavailableError):
         if config.members_changed:
             raise  # only the nodes know who owns what
-        run.out.note("no node answers; this is computed from the configuration.")
+        run.out.note("no nodes are responding; the ring was computed from the configuration")
     return config, founding_map(config).ring, False

@@ -15,8 +15,8 @@ from kvctl.output.terminal.output import Columns, OutputFormat, Table
 STATUS_TIMEOUT_S = 1.0
 WATCH_INTERVAL_S = 1.0
 _DEAD = {
-    "gateway": "the gateway for clients of Redis is dead; kvctl up starts it again.",
-    "autoscale": "autoscaling is on, and its process is dead; kvctl up starts it again.",
+    "gateway": "the Redis gateway has died; run `kvctl up` to restart it",
+    "autoscale": "autoscaling is enabled but the autoscaler has died; run `kvctl up` to restart it",
 }
 """A process that should run beside the nodes → what to say if it does not."""
 
@@ -25,20 +25,21 @@ _DEAD = {
 def status(
     run: Invocation,
     *,
-    watch: Annotated[bool, "Show it again every second, until Ctrl-C."] = False,
-    check: Annotated[bool, "Exit with 1 unless every node is up."] = False,
+    watch: Annotated[bool, "Refresh every second until you press Ctrl-C."] = False,
+    check: Annotated[bool, "Exit with code 1 unless every node is up."] = False,
 ) -> ExitCode:
     """Show the state and health of each node.
 
-    States: up, unresponsive (process there, no answer), paused, stopped, dead, joining, leaving.
-    KEYS is how many a node holds, as owner or as stand-in. Injected faults in force are named below
-    the table; they make no node less up. Nor does a full disk: it is named, too, and kvctl doctor
-    exits with 1 for it.
+    A node is up, unresponsive (running but not responding), paused, stopped, dead, joining or
+    leaving. KEYS counts the keys that a node stores as a primary replica or fallback node.
+
+    Injected faults and full disks are reported below the table, but the affected nodes still count
+    as up. `kvctl doctor` exits with code 1 if a disk is full.
 
     Examples:
-      kvctl status                                    a table
-      kvctl status --check && deploy                  exit code 1 unless all nodes are up
-      kvctl status -o json | jq -r '.nodes[].state'   for scripts
+      kvctl status                                    one row per node
+      kvctl status --check && deploy                  deploy only if all nodes are up
+      kvctl status -o json | jq -r '.nodes[].state'   node states for a script
     """
     run.out.goes_on = check and not watch  # the exit code is what was asked for
     cluster = run.cluster()

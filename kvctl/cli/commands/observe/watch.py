@@ -38,7 +38,7 @@ from kvctl_node.protocol.events import NodeEvent, read_event
 
 POLL_INTERVAL_S = 0.1
 _POSITION = re.compile(r"([^:]+):([0-9]{1,19}):([0-9]{1,19})")
-_READ_ALL = "read all keys again, and watch from now on."
+_READ_ALL = "read all keys again, then start a new watch without --after"
 
 
 @command("watch")
@@ -46,27 +46,31 @@ def watch(
     run: Invocation,
     prefix: Prefix = b"",
     *,
-    after: Annotated[str | None, "POSITION", "Go on after this `position` (-o json)."] = None,
-    limit: Annotated[int | None, "End after so many changes.", Between(1)] = None,
-    keys_only: Annotated[bool, "Do not read the values that are there now."] = False,
+    after: Annotated[
+        str | None, "POSITION", "Resume after a `position` from the JSON output."
+    ] = None,
+    limit: Annotated[int | None, "Exit after this many changes.", Between(1)] = None,
+    keys_only: Annotated[bool, "Print changed keys without reading their values."] = False,
 ) -> None:
     """Stream changes to keys as they happen.
 
-    A change is told when the write is acknowledged. The value is the one that is there a moment
-    later: of two quick writes both are told, perhaps with the same value, and a terminal says which
-    was replaced by then. Of many writes a second only some are told, unless the nodes were started
-    with limits.writes_told_per_s=0. While no node runs, the watch waits.
+    A change is reported when the write is acknowledged. The value is read a moment later, so two
+    writes in quick succession may both show the newer value. On a terminal, a value that has
+    already been overwritten is marked as such.
+
+    Under heavy load only a sample of the writes is reported, unless the nodes were started with
+    limits.writes_told_per_s=0. If no nodes are running, the command waits for them to start.
 
     Examples:
-      kvctl watch                           every change, until Ctrl-C
-      kvctl watch user: -o jsonl            for programs
-      kvctl watch --limit 1 job:done        wait for it
+      kvctl watch                           print changes until Ctrl-C
+      kvctl watch user: -o jsonl            machine-readable output for one prefix
+      kvctl watch --limit 1 job:done        wait for a key to change
     """
     directory, config = run.open_cluster()
     if config.limits.writes_told_per_s:
         run.out.note(
-            "of many writes a second only some are told; "
-            "kvctl config set limits.writes_told_per_s=0 and a restart tell all."
+            "writes are sampled under heavy load; to see every write, run "
+            "`kvctl config set limits.writes_told_per_s=0` and restart the nodes"
         )
     run.note_if_stopped()
     feed = ChangeFeed(directory, None if after is None else parse_position(after))
@@ -88,7 +92,7 @@ def _read(run: Invocation, client: Client, key: str) -> GetResult | None:
     try:
         return client.get(key)
     except StoreError as error:
-        run.out.warn(f"{key} changed, and cannot be read: {error.message}")
+        run.out.warn(f"{key} changed, but its value could not be read: {error.message}")
         return None
 
 
@@ -109,7 +113,7 @@ def _show(run: Invocation, event: NodeEvent, found: GetResult | None, position: 
     if op == "del":
         shown = ""  # what is there now was written later
     elif run.out.is_terminal and found and dot not in [[*one.dot] for one in siblings]:
-        shown = "(replaced since)"
+        shown = "(already overwritten)"
     run.out.item(document, f"{op}\t{one_line(str(key).encode())}\t{shown}")
 
 
@@ -120,8 +124,8 @@ def parse_position(text: str) -> dict[str, EventPosition]:
         found = _POSITION.fullmatch(part)
         if found is None:
             raise InvalidRequestError(
-                f"{part[:100]!r} is no part of a position.",
-                hint="kvctl watch -o jsonl prints one with each change.",
+                f"invalid watch position {part[:100]!r}",
+                hint="use the `position` field printed by `kvctl watch -o jsonl`",
             )
         places[found[1]] = EventPosition(int(found[2]), int(found[3]))
     return places
@@ -139,8 +143,8 @@ class ChangeFeed:
         self._nodes = NodeFiles(directory, EVENT_FILE)
         for name in sorted(self._places.keys() - self._nodes.by_name.keys()):
             raise MissedChangesError(
-                f"{name} has left since this position, and what it told last cannot be read any "
-                "more.",
+                f"cannot resume from this position: {name} has left the cluster, "
+                "so its events are no longer available",
                 hint=_READ_ALL,
             )
         self._unread = {name: file.new_lines() for name, file in self._nodes.by_name.items()}
@@ -204,13 +208,13 @@ def _read_up_to(wanted: EventPosition, name: str, lines: Iterable[bytes]) -> Non
         if place == wanted:
             return
     raise MissedChangesError(
-        f"{name} has not come as far as this position: it is of another cluster, or of an older "
-        "one with this name.",
+        f"the position is ahead of the event log of {name}; it comes from another cluster, or from "
+        "an earlier cluster with the same name",
         hint=_READ_ALL,
     )
 
 
 def _are_gone(name: str) -> MissedChangesError:
     return MissedChangesError(
-        f"some events of {name} are gone: it keeps only the last ones.", hint=_READ_ALL
+        f"missed some events from {name}, which retains only its most recent events", hint=_READ_ALL
     )

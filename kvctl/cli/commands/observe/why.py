@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated
 
 from msgspec.structs import replace
@@ -13,6 +13,7 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.client.request_builder import check_key
 from kvctl.cluster.observe.node_files import events_told
 from kvctl.dashboard.view.drawing.space_time import clock_time, timeline_text
+from kvctl.dashboard.view.questions.event_words import listed_with_and
 from kvctl.dashboard.view.questions.key_story import (
     Told,
     name_of,
@@ -31,19 +32,19 @@ from kvctl_node.protocol.events import NodeEvent
 @command("why")
 def why(
     run: Invocation,
-    key: Annotated[bytes, "KEY", "The key; it need not exist any more."],
+    key: Annotated[bytes, "KEY", "Key to explain; it may have been deleted."],
     *,
-    diagram: Annotated[bool, "Draw the events, time downward, a column a node."] = False,
+    diagram: Annotated[bool, "Draw the events as a timeline with one column per node."] = False,
 ) -> ExitCode:
     """Explain the write history of a key.
 
-    Who wrote what having seen what, where siblings came from and what ended them, who kept a hint
-    and when it went home. In a flood of writes the nodes tell only some. Exits with 1 if nothing is
-    told of the key.
+    Shows which node coordinated each write, which versions the write had seen, how siblings were
+    created and resolved, and when hints were stored and delivered. Under heavy load, nodes record
+    only a sample of the writes. Exits with code 1 if no events are recorded for the key.
 
     Examples:
-      kvctl why cart:7               who wrote what, having seen what
-      kvctl why cart:7 --diagram     the same events, a column for each node
+      kvctl why cart:7               show the history of a key
+      kvctl why cart:7 --diagram     show the same events as a timeline
     """
     directory, config = run.open_cluster()
     check_key(key, config.limits.key_bytes_max)
@@ -57,9 +58,11 @@ def why(
     elif events:
         _tell(run, key, story, events)
     if not events:
-        run.out.note("no node tells of the key: nobody wrote it, or it was long ago.")
+        run.out.note(
+            "no events found for this key; it may never have been written, or not recently"
+        )
         if text in names:
-            run.out.note(f"hint: {text} is a node; kvctl gossip --explain tells of it.")
+            run.out.note(f"hint: {text} is a node; run `kvctl gossip --explain` to see its state")
     return ExitCode.DONE if events else ExitCode.NO
 
 
@@ -82,31 +85,38 @@ def _tell(run: Invocation, key: bytes, story: list[Told], events: list[NodeEvent
     lines = [(one.write.at_ms, sentence_of(one)) for one in story]
     lines += [(event.at_ms, text) for event in events if (text := other_sentence(event))]
     for at_ms, text in sorted(lines, key=lambda line: line[0]):
-        run.out.sentence(f"{clock_time(at_ms)}  {text}")
-    run.out.sentence(f"now           {_now(run, key)}")
+        _print_entry(run, clock_time(at_ms), text.split("\n"))
+    _print_entry(run, "now", _now(run, key))
     if story:
         last = name_of(story[-1].write.dot)
-        run.out.told(f"{dot_in_words(last)}; kvctl help clock tells more.")
+        run.out.told(f"{dot_in_words(last)}; see `kvctl help clock`")
 
 
-def _now(run: Invocation, key: bytes) -> str:
+def _print_entry(run: Invocation, when: str, facts: Iterable[str]) -> None:
+    """Print one fact per line, with the time in front of the first."""
+    for index, fact in enumerate(facts):
+        run.out.sentence(f"{'' if index else when:<12}  {fact}")
+
+
+def _now(run: Invocation, key: bytes) -> Iterator[str]:
     """What a read finds at the end of the story."""
     try:
         with run.connect() as client:
             found = client.get(key, explain=True)
     except (ClusterUnreachableError, UnavailableError) as error:
-        return f"it cannot be read: {error.message}"
-    away = (found.explanation or {}).get("unreachable", [])
-    unheard = f". {', '.join(away)} could not be reached, and may hold more" if away else ""
-    if not found.found:
-        held = "a tombstone, which remembers the delete" if is_tombstone(found) else "nothing of it"
-        return f"it is not found: its owners hold {held}{unheard}."
+        yield f"The key cannot be read: {error.message}"
+        return
     versions = [f"{name_of(one.dot)} = {run.out.brief(one.value)}" for one in found.siblings]
-    if len(versions) == 1:
-        return f"one version: {versions[0]}{unheard}"
-    return (
-        f"{len(versions)} versions, none of which has seen another: {', '.join(versions)}{unheard}"
-    )
+    if not found.found and is_tombstone(found):
+        yield "The key is deleted; its replicas hold a tombstone."
+    elif not found.found:
+        yield "The key was not found on its replicas."
+    elif len(versions) == 1:
+        yield f"The key has one version: {versions[0]}"
+    else:
+        yield f"The key has {len(versions)} siblings: {', '.join(versions)}"
+    if away := (found.explanation or {}).get("unreachable", []):
+        yield f"{listed_with_and(away)} could not be reached and may hold other versions."
 
 
 def _draw(run: Invocation, events: list[NodeEvent], names: Sequence[str]) -> None:

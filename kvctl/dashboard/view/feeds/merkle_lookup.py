@@ -54,9 +54,9 @@ def look_into(nodes: Nodes, place: TreePosition) -> LevelSeen:
     answers = nodes.ask(requests, MERKLE_HASHES)
     for name in place.pair:
         if name not in answers:
-            return LevelSeen(place, problem=f"{name} does not answer")
+            return LevelSeen(place, problem=f"{name} is not responding")
         if not answers[name].ready:
-            return LevelSeen(place, problem=f"{name} is still building its tree")
+            return LevelSeen(place, problem=f"{name} is still building its Merkle tree")
     return LevelSeen(place, children_of([answers[one], answers[other]]))
 
 

@@ -51,8 +51,8 @@ class Recorder:
             self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         except OSError as error:
             raise FeedError(
-                f"cannot record to {path}: {error.strerror}.",
-                hint="a recording is a new file in a directory you can write.",
+                f"cannot record to {path}: {error.strerror}",
+                hint="choose a new file name in a writable directory",
             ) from error
         self._closed = False
         self._write(RecordingHead(FORMAT_NAME, FORMAT_VERSION, cluster, began_ms))
@@ -93,7 +93,7 @@ class Recorder:
         try:
             written = os.write(self._descriptor, data)
         except OSError as error:
-            self.problem = f"the recording stopped: {error.strerror}"
+            self.problem = f"recording stopped: {error.strerror}"
         else:
             if written < len(data):  # a torn line is the last one there may be
-                self.problem = "the recording stopped: the disk is full"
+                self.problem = "recording stopped: the disk is full"

@@ -68,6 +68,7 @@ def moment_of(before: ClusterView, told: Observation, after: ClusterView) -> Mom
 
 CHECKPOINT_EVERY = 256
 _TICK_S = 0.1
+_HOW_TO_RECORD = "run `kvctl dashboard --record FILE` to create a recording"
 
 
 class Recording:
@@ -122,9 +123,9 @@ def read_recording(path: Path) -> Recording:
     try:
         lines = path.read_bytes().splitlines(keepends=True)
     except OSError as error:
-        raise FeedError(f"cannot read {path}: {error.strerror}.") from error
+        raise FeedError(f"cannot read {path}: {error.strerror}") from error
     if not lines:
-        raise FeedError(f"{path} is empty.", hint="kvctl dashboard --record FILE makes one.")
+        raise FeedError(f"{path} is empty", hint=_HOW_TO_RECORD)
     head = _head(path, lines[0])
     decoder = msgspec.json.Decoder(Observation)
     observations: list[Observation] = []
@@ -137,30 +138,28 @@ def read_recording(path: Path) -> Recording:
                 is_cut_off = True
                 break
             reason = why_unreadable(error, line)
-            raise FeedError(f"line {number} of {path} is not an observation: {reason}.") from error
+            raise FeedError(f"invalid entry on line {number} of {path}: {reason}") from error
     if not any(isinstance(one, ClusterSeen) for one in observations):
-        reason = "it was cut off" if is_cut_off else "it ends"
-        raise FeedError(f"{path} holds nothing to play: {reason} right behind its beginning.")
+        reason = "is truncated" if is_cut_off else "ends"
+        raise FeedError(f"nothing to replay: {path} {reason} right after its header")
     try:
         return Recording(head, observations, is_cut_off=is_cut_off)
     except ProtocolError as error:
-        raise FeedError(f"{path} holds a damaged ring: {error.message}") from error
+        raise FeedError(f"{path} contains corrupt ring data: {error.message}") from error
 
 
 def _head(path: Path, line: bytes) -> RecordingHead:
     try:
         head = msgspec.json.decode(plain_text(line), type=RecordingHead)
     except UNREADABLE as error:
-        raise FeedError(
-            f"{path} is not a recording.", hint="kvctl dashboard --record FILE makes one."
-        ) from error
+        raise FeedError(f"{path} is not a dashboard recording", hint=_HOW_TO_RECORD) from error
     if head.format != FORMAT_NAME:
-        raise FeedError(f"{path} is not a recording, but {head.format!r}.")
+        raise FeedError(f"{path} is not a dashboard recording: its format is {head.format!r}")
     if head.version > FORMAT_VERSION:
         raise NewerFormatError(
-            f"{path} is a recording of version {head.version}, this kvctl reads up to "
-            f"{FORMAT_VERSION}.",
-            hint="a newer kvctl made it; look at it with that one.",
+            f"{path} uses recording format version {head.version}, but this kvctl supports only "
+            f"versions up to {FORMAT_VERSION}",
+            hint="upgrade kvctl to replay this recording",
         )
     return head
 

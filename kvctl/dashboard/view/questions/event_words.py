@@ -1,10 +1,10 @@
 """Events as sentences for people. Those that tell of one thing share a sentence:
 
     n1 cannot reach n3    ┐
-    n2 suspects n3        │
-    n1 suspects n3        ├  n3 is down  (n1,n2 say so)
-    n1 considers n3 down  │
-    n2 considers n3 down  ┘
+    n2 marked n3 suspect  │
+    n1 marked n3 suspect  ├  n3 is down  (reported by n1,n2)
+    n1 marked n3 down     │
+    n2 marked n3 down     ┘
 
 An absence lasts until those who told it hear of the node again. Other events that say the same of
 the same thing belong together if they follow each other within a few seconds, however many others
@@ -14,11 +14,12 @@ are between them.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
+from kvctl.output.text.counts import counted
 from kvctl.output.text.escaping import printable
 from kvctl.output.text.node_names import listed_names
 from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent
@@ -120,14 +121,13 @@ def _subject_of(event: NodeEvent) -> tuple[str, str] | None:
 
 
 _SINGULAR = {
-    "are": "is",
-    "copies": "copy",
-    "deletes": "delete",
     "hints": "hint",
+    "idempotency records": "idempotency record",
     "keys": "key",
     "messages": "message",
-    "old requests": "old request",
-    "partitions": "partition",
+    "ranges": "range",
+    "records": "record",
+    "tombstones": "tombstone",
 }
 _COUNTED = re.compile(rf"\{{(\w+)\}} ({'|'.join(_SINGULAR)})\b")
 LISTED_MAX = 6
@@ -143,7 +143,7 @@ def plain_words(run: Sequence[NodeEvent]) -> str:
     others = {event.fields.get("key") for event in run} - {last.fields.get("key")}
     nodes = {event.node for event in run} - {last.node}
     if others:
-        told += f", and of {len(others)} more"
+        told += f" and {counted(len(others), 'other key')}"
     elif nodes:
         told += f"  (also {listed_names(nodes)})"
     elif len(run) > 1:
@@ -155,15 +155,17 @@ def _absent_or_back(run: Sequence[NodeEvent]) -> str:
     """What several nodes say of one that is away, or back."""
     member, tellers = member_of(run[0]), {event.node for event in run}
     if run[0].kind not in ABSENCE:
-        return f"{member} is up  ({_say(tellers)} so)"
+        return f"{member} is up  (reported by {listed_names(tellers)})"
     down = {event.node for event in run if event.kind == "member_down"}
     state = "down" if down else "suspect"
     reason = reason_in(run)
-    return f"{member} is {state}{reason and f': {reason}'}  ({_say(down or tellers)} so)"
+    reporters = listed_names(down or tellers)
+    return f"{member} is {state}{reason and f': {reason}'}  (reported by {reporters})"
 
 
-def _say(nodes: Collection[str]) -> str:
-    return f"{listed_names(nodes)} {'says' if len(nodes) == 1 else 'say'}"
+def listed_with_and(names: Sequence[str]) -> str:
+    """Join names for use in a sentence: `n1`, `n1 and n2`, `n1, n2 and n3`."""
+    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
 def _sentence(event: NodeEvent) -> str:

@@ -48,7 +48,7 @@ def clock_text(clock: Mapping[str, int]) -> str:
     words = []
     for node, count in sorted(clock.items(), key=lambda entry: natural_order(entry[0])):
         life, within = divmod(count, EVENTS_PER_LIFE)
-        words.append(f"{node}:{within}" + (f" (life {life + 1})" if life else ""))
+        words.append(f"{node}:{within}" + (f" (gen {life + 1})" if life else ""))
     return " ".join(words)
 
 

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.dashboard.view.questions.event_words import plain_words
+from kvctl.dashboard.view.questions.event_words import listed_with_and, plain_words
 from kvctl_node.protocol.events import NodeEvent
 
 Dot = tuple[str, int]
@@ -72,7 +72,10 @@ class Told(NamedTuple):
     """The last writes that it had seen, even if a write beside it had also replaced them."""
 
 
-_ASKED_FOR = {"blind": "as --blind asks for", "context": "since its context was older"}
+_ASKED_FOR = {
+    "blind": "The client used --blind, which never replaces existing versions.",
+    "context": "The client sent a stale causal context.",
+}
 """Why a write replaced only versions that it had seen, if its client wanted that."""
 
 
@@ -129,49 +132,50 @@ def _last_seen(write: Write, earlier: Sequence[Write]) -> list[Dot]:
 
 
 def sentence_of(one: Told) -> str:
-    """A write as a sentence for people."""
+    """Describe a write, with one fact per line."""
+    return "\n".join(_facts(one))
+
+
+def _facts(one: Told) -> Iterator[str]:
     write = one.write
-    what = "deleted the key as" if write.op == "del" else "wrote"
-    words = f"a client of {write.node} {what} {name_of(write.dot)}"
-    before = write.seen_count - 1
+    noun = "delete" if write.op == "del" else "write"
+    subject = f"{noun.capitalize()} {name_of(write.dot)}"
+    yield f"{write.node} coordinated {noun} {name_of(write.dot)}."
     if one.replaced:
-        words += f", having seen {_names(one.replaced)}, which it replaces"
+        yield f"{subject} replaced {_names(one.replaced)}, which it had seen."
     elif one.seen:
-        words += f", having seen {_names(one.seen)}"
-    elif before:
-        words += ", having seen earlier writes, which are not recorded"
-    else:
-        words += ", having seen nothing of the key"
+        yield f"{subject} had seen {_names(one.seen)}."
+    elif write.seen_count > 1:
+        yield f"{subject} had seen earlier writes that are not in the event log."
+    elif not one.beside:
+        yield f"{subject} had not seen any earlier version."
     if one.beside:
         kept = "both" if len(one.beside) == 1 else f"all {len(one.beside) + 1}"
-        words += f". It had not seen {_names([other.dot for other in one.beside])}: "
-        words += f"{kept} are kept as siblings{_why_unseen(write, one.beside)}"
-    words += f". Acknowledged by {', '.join(write.acked)}"
+        unseen = " or ".join(name_of(other.dot) for other in one.beside)
+        yield f"{subject} had not seen {unseen}, so {kept} are kept as siblings."
+        yield from _why_unseen(write, one.beside)
+    yield f"{listed_with_and(write.acked) or 'No replica'} acknowledged the {noun}."
     for holder, primary in sorted(write.hinted.items()):
-        words += f"; {holder} stands in for {primary} and keeps a hint"
+        yield f"{holder} acted as a fallback node for {primary} and stored a hint."
     if not write.is_sure:
-        words += ". Too few stored it in time: the client does not know whether it counts"
-    return f"{words}."
+        yield f"The {noun} did not reach a quorum in time, so its outcome is unknown to the client."
 
 
-def _why_unseen(write: Write, others: Sequence[Write]) -> str:
+def _why_unseen(write: Write, others: Sequence[Write]) -> list[str]:
     """Why a write had not seen the others: its client's choice, a cut, or concurrent writes."""
     if write.how != "overwrite":
-        return f", {_ASKED_FOR[write.how]}" if write.how in _ASKED_FOR else ""
+        return [_ASKED_FOR[write.how]] if write.how in _ASKED_FOR else []
     if write.away and write.node in write.hinted:
-        stood_in = f"{write.node} stood in for {write.hinted[write.node]}"
-        return f", since {stood_in}, and could not ask enough owners at that time"
+        return [f"{write.node} could not read from enough primary replicas at the time."]
     cuts = [_cut(write, other) or _cut(other, write) for other in others]
-    if not any(cuts):
-        return ", since they were written at the same moment"
-    return f", since {'; '.join(dict.fromkeys(filter(None, cuts)))}"
+    return [*dict.fromkeys(filter(None, cuts))] or ["The writes were in flight at the same time."]
 
 
 def _cut(write: Write, other: Write) -> str:
-    """`n1 could not reach n3 at that time`, if n3 had the other write."""
+    """`n1 could not reach n3 at the time.`, if n3 had the other write."""
     had_it = {other.node, *other.acked}
     away = sorted(had_it.intersection(write.away))
-    return f"{write.node} could not reach {' and '.join(away)} at that time" if away else ""
+    return f"{write.node} could not reach {' or '.join(away)} at the time." if away else ""
 
 
 _BETWEEN = frozenset(
@@ -194,4 +198,4 @@ def name_of(dot: Dot) -> str:
 
 
 def _names(dots: Sequence[Dot]) -> str:
-    return " and ".join(name_of(dot) for dot in dots)
+    return listed_with_and([name_of(dot) for dot in dots])

@@ -75,7 +75,7 @@ def child_name(level: Level, number: int) -> str:
         first = number * GROUP_PARTITIONS
         return f"group {first}-{first + GROUP_PARTITIONS - 1}"
     if level is Level.PARTITIONS:
-        return f"partition {number}"
+        return f"range {number}"
     return f"leaf {number % LEAVES_PER_PARTITION}"
 
 

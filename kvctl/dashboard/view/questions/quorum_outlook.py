@@ -229,28 +229,34 @@ def outlook_of(
 def describe_side(side: SideOutlook) -> str:
     """One sentence: what clients on this side will notice.
 
-    Old keys were written before the cut, new ones on this side after it. Where sides overlap, the
-    nodes are named that reach exactly these, and the others behind them.
+    Existing keys were written before the cut, new ones on this side after it. Where sides overlap,
+    the nodes are named that reach exactly these, and the others behind them.
     """
-    names = listed_names(side.through) or "nobody"
+    names = listed_names(side.through) or "This side"
     if others := set(side.nodes).difference(side.through):
-        names += f" (with {listed_names(others)})"
+        names += f" (reaching {listed_names(others)})"
     total = side.writes_full + side.writes_degraded + side.no_writes
-    writes = _part(total - side.no_writes, total, "writes")
-    if not side.reads_stand_ins:
-        return f"{names}: {writes}; {_part(side.reads, total, 'reads')}."
-    old = _part(side.reads, total, "reads of old keys")
-    if side.no_writes == total:
-        return f"{names}: {writes}; {old}."
-    return f"{names}: {writes}; {old}, {_part(total - side.no_reads, total, 'of new ones')}."
+    writable = total - side.no_writes
+    kind = "existing keys" if side.reads_stand_ins else "keys"
+    writes, reads = _part(writable, total, "keys"), _part(side.reads, total, kind)
+    if not writable:
+        if not side.reads:
+            return f"{names} cannot read or write any keys."
+        return f"{names} cannot write but can read {reads}."
+    if side.reads_stand_ins:
+        new = _part(total - side.no_reads, total, "new keys")
+        if not side.reads:
+            return f"{names} can write {writes} and read {new}, but no existing keys."
+        return f"{names} can write {writes}, and read {reads} and {new}."
+    if not side.reads:
+        return f"{names} can write {writes} but cannot read."
+    if writes == reads:
+        return f"{names} can read and write {writes}."
+    return f"{names} can write {writes} and read {reads}."
 
 
 def _part(count: int, total: int, what: str) -> str:
-    if count == total:
-        return f"{what} everywhere"
-    if not count:
-        return f"no {what}"
-    return f"{what} in {_percent(count, total)} of the ring"
+    return f"all {what}" if count == total else f"{_percent(count, total)} of {what}"
 
 
 def _percent(count: int, total: int) -> str:
@@ -258,4 +264,4 @@ def _percent(count: int, total: int) -> str:
     share = round(100 * count / total)
     if count:
         share = max(share, 1)
-    return f"{min(share, 99) if count < total else share} %"
+    return f"{min(share, 99) if count < total else share}%"

@@ -7,46 +7,46 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.node }} is not up: kvctl status says why."
+          summary: "{{ $labels.node }} is not up. Run `kvctl status` for details."
       - alert: KvctlNodeTakesNoWrites
         expr: "kvctl_accepts_writes == 0"
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.node }} takes no writes: its disk is full, or it cannot flush."
+          summary: "{{ $labels.node }} is rejecting writes because its disk is full or it cannot flush."
       - alert: KvctlDamagedRecords
         expr: "increase(kvctl_corrupt_records_total[10m]) > 0"
         for: 0m
         labels:
           severity: critical
         annotations:
-          summary: "the disk of {{ $labels.node }} returned damaged records."
+          summary: "{{ $labels.node }} read corrupt records from disk."
       - alert: KvctlHintsNotDelivered
         expr: "kvctl_hints > 0"
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} keeps hints: kvctl hints says for whom."
+          summary: "{{ $labels.node }} has undelivered hints. Run `kvctl hints` to see their targets."
       - alert: KvctlRebuildingForLong
         expr: "kvctl_unproven_partitions > 0"
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} is being rebuilt, and counts in no read of these partitions."
+          summary: "{{ $labels.node }} is still rebuilding token ranges and does not count toward their read quorums."
       - alert: KvctlConflicts
         expr: "kvctl_conflicts > 0"
         for: 1h
         labels:
           severity: info
         annotations:
-          summary: "keys have siblings that nobody resolves: kvctl conflicts lists them."
+          summary: "Some keys have unresolved siblings. Run `kvctl conflicts` to list them."
       - alert: KvctlStrangersKnock
         expr: "increase(kvctl_handshakes_refused_total[10m]) > 0"
         for: 0m
         labels:
           severity: warning
         annotations:
-          summary: "somebody without a key of the cluster tried to connect to {{ $labels.node }}."
+          summary: "{{ $labels.node }} rejected a connection that did not present an authorized key."

@@ -38,8 +38,8 @@ just when it is used again."""
 _PATIENCE: Final = 0.5
 """The part of the scraper's patience that the nodes may take. The rest is for all else."""
 _FOR_LOCALS: Final = (
-    "the metrics are for programs that call this machine localhost or host.docker.internal, and "
-    "not for pages of other sites.\n"
+    "forbidden: cross-origin requests are not allowed, and the Host header must be localhost, a "
+    "loopback address or a container host name such as host.docker.internal\n"
 )
 _PORT_DIGITS_MAX: Final = 5
 _HOST_OF_A_CONTAINER: Final = re.compile(r"host\.[a-z0-9-]+\.internal")
@@ -55,7 +55,7 @@ def parse_address(text: str) -> tuple[str, int]:
     is_number = port.isascii() and port.isdigit() and len(port) <= _PORT_DIGITS_MAX
     if not is_number or int(port) > 65535:
         raise InvalidRequestError(
-            f"{text[:100]!r} is no address to listen on.", hint="for example --listen :9464."
+            f"invalid listen address {text[:100]!r}", hint="use [HOST]:PORT, as in --listen :9464"
         )
     return host.strip("[]") or LOOPBACK, int(port)
 
@@ -116,9 +116,9 @@ class _Handler(BaseHTTPRequestHandler):
         if self._is_foreign():
             self._say(403, _FOR_LOCALS)
         elif self.path == "/":
-            self._say(200, "the metrics are at /metrics.\n")
+            self._say(200, "metrics are served at /metrics\n")
         elif self.path.partition("?")[0] != "/metrics":
-            self._say(404, "there is only /metrics.\n")
+            self._say(404, "not found; metrics are served at /metrics\n")
         else:
             form = format_for(",".join(self.headers.get_all("Accept", ())))
             try:
