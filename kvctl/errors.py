@@ -25,27 +25,27 @@ class ExitCode(IntEnum):
     """What a finished command tells the shell."""
 
     DONE = 0
-    """Done."""
+    """Success."""
     NO = 1
-    """The answer is no: key not found, check failed, not healthy, some records refused."""
+    """Negative result: key not found, check failed, cluster unhealthy, or records rejected."""
     USAGE = 2
-    """The command line is wrong; nothing was done."""
+    """Usage error: the command line or configuration is invalid, and nothing was changed."""
     UNAVAILABLE = 3
-    """Unavailable: definitely not applied."""
+    """Unavailable: the request failed and was definitely not applied."""
     INDETERMINATE = 4
-    """Indeterminate: it may have been applied."""
+    """Indeterminate: the write may or may not have been applied."""
     UNREACHABLE = 5
-    """No such cluster, or it cannot be reached or started."""
+    """Unreachable: the cluster does not exist, or cannot be reached or started."""
     CONFLICT = 6
-    """Siblings, and no rule to choose."""
+    """Conflict: the key has siblings, and no way to resolve them was specified."""
     UNDECIDED = 7
-    """The check proved nothing: the fault never hit, nothing was read."""
+    """Inconclusive check: for example, the fault had no effect or nothing was read."""
     FAILED = 74
-    """No answer: kvctl could not do its work, or not write down what came of it (`EX_IOERR`)."""
+    """I/O or internal error: kvctl could not finish or could not write its output (`EX_IOERR`)."""
     TIMED_OUT = 124
-    """Waited in vain."""
+    """Timeout: the command gave up waiting for a condition or a lock."""
     INTERRUPTED = 130
-    """Ctrl-C."""
+    """Interrupted by Ctrl-C."""
 
 
 class KvctlError(StoreError):

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from kvctl.cli.command_table import ALIASES, COMMANDS
 from kvctl.cli.failures import report
-from kvctl.cli.habits import habit, help_of, hint_for_command
+from kvctl.cli.habits import hint_for_command, hint_for_subcommand
 from kvctl.cli.invocation import Command, GlobalOptions, commands_in, fields_of, take_options
 from kvctl.cli.parameters import Given
 from kvctl.errors import ExitCode
@@ -19,7 +19,6 @@ from kvctl.output.terminal.output import Output
 from kvctl.output.terminal.streams import ReaderGoneError, print_error_lines
 from kvctl.output.text.command_lines import wants_json
 from kvctl_node import VERSION
-from kvctl_node.config.unknown_names import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
 COMPLETION_VARIABLE = "_KVCTL_COMPLETE"
@@ -76,7 +75,7 @@ def find(words: Sequence[str], given: Given) -> tuple[Command | str, list[str]]:
     name, *rest = [*ALIASES.get(rest[0], (rest[0],)), *rest[1:]]
     if name not in COMMANDS:
         hint = hint_for_command(name, *rest)
-        raise InvalidRequestError(f"there is no command {name!r}.", hint=hint)
+        raise InvalidRequestError(f"unknown command {name!r}", hint=hint)
     entry = COMMANDS[name]
     commands = commands_in(entry.module)
     if not entry.is_group:
@@ -88,8 +87,8 @@ def find(words: Sequence[str], given: Given) -> tuple[Command | str, list[str]]:
         return name, []
     if rest[0] not in commands:
         raise InvalidRequestError(
-            f"there is no command {f'{name} {rest[0]}'!r}.",
-            hint=habit(name, rest[0]) or did_you_mean(rest[0], commands) or help_of(name),
+            f"unknown command {f'{name} {rest[0]}'!r}",
+            hint=hint_for_subcommand(name, rest[0], commands),
         )
     return commands[rest[0]], rest[1:]
 

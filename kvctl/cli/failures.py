@@ -21,11 +21,11 @@ from kvctl.output.text.command_lines import for_cluster
 from kvctl.output.text.escaping import printable, printable_json
 from kvctl_node.errors import StoreError
 
-_FULL = "free some disk space, then try again; what was acknowledged is not lost."
+_FULL = "free some disk space and try again; acknowledged writes are not lost"
 _HINTS = {
     errno.ENOSPC: _FULL,
     errno.EDQUOT: _FULL,
-    errno.EROFS: "make the file system writable, or set KVCTL_HOME to a directory on another one.",
+    errno.EROFS: "make the file system writable, or set KVCTL_HOME to a writable directory",
 }
 
 
@@ -54,11 +54,11 @@ def _described(error: Exception, *, debug: bool) -> tuple[str, str, str]:
         return error.kind, error.message, error.hint
     if isinstance(error, OSError):
         about = f"{error.filename}: " if error.filename else ""
-        reason = f"the system refused: {about}{error.strerror or error}."
+        reason = f"system error: {about}{error.strerror or error}"
         return "system", reason, _HINTS.get(error.errno or 0, "")
-    hint = "" if debug else "the same command with --debug shows where."
+    hint = "" if debug else "run the command again with --debug to see the traceback"
     told = " ".join(f"{type(error).__name__}: {error}".split())
-    return "defect", f"kvctl itself failed: {told}.", hint
+    return "defect", f"internal error: {told}", hint
 
 
 def shown_hint(hint: str, cluster: str | None) -> str:

@@ -8,7 +8,8 @@ and the first one is the `Invocation`.
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterable, Iterator
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, Annotated, Any, Concatenate, ParamSpec, get_type_hints
@@ -20,7 +21,7 @@ from kvctl.cli.command_table import COMMANDS
 from kvctl.cli.failures import report, shown_hint
 from kvctl.cli.habits import help_of, hint_for_more_words
 from kvctl.cli.options import EVERYWHERE, At, known_clusters, known_nodes
-from kvctl.cli.parameters import Given, Parameter, Seconds
+from kvctl.cli.parameters import Given, Parameter, Seconds, Unlisted
 from kvctl.cluster.disk.locking import Caller
 from kvctl.cluster_directory import choose_cluster, open_cluster
 from kvctl.errors import ClusterUnreachableError, ExitCode
@@ -45,23 +46,43 @@ class GlobalOptions(Struct, frozen=True):
     cluster: Annotated[
         str | None,
         *("-c", "--cluster", "NAME"),
-        "The cluster to work on (default: $KVCTL_CLUSTER, else the only one there is).",
+        "Cluster to use (default: $KVCTL_CLUSTER, or the only cluster if there is just one).",
         known_clusters,
     ] = None
     output: Annotated[
         OutputFormat | None,
         *("-o", "--output"),
-        "How to print results (default: table on a terminal, plain in a pipe); shiviz and "
-        "mermaid are for events.",
+        "Output format. `table`: aligned columns (the default on a terminal). `plain`: "
+        "tab-separated rows (the default in a pipe). `json`: a JSON document. `jsonl`: one JSON "
+        "document per item.",
+        Unlisted(DIAGRAMS),
     ] = None
     timeout: Annotated[
-        Seconds | None, "How long to wait, such as 500ms or 1m (default: 5s, for nodes 30s)."
+        Seconds | None,
+        "Timeout, such as 500ms or 1m (default: 5s for a request, 30s when waiting for nodes).",
     ] = None
-    quiet: Annotated[bool, "-q", "--quiet", "Leave out notes; errors and warnings stay."] = False
-    no_color: Annotated[bool, "Print without colours, as NO_COLOR=1 does."] = False
-    debug: Annotated[bool, "Show a traceback with an error."] = False
+    quiet: Annotated[
+        bool, "-q", "--quiet", "Suppress status messages, but not errors or warnings."
+    ] = False
+    no_color: Annotated[bool, "Disable colored output (same as NO_COLOR=1)."] = False
+    debug: Annotated[bool, "Print a traceback if the command fails."] = False
     version: Annotated[bool, "Print the version and exit."] = False
     help: Annotated[bool, "-h", "--help", "Show this message and exit."] = False
+
+
+_DIAGRAM_HELP = {
+    OutputFormat.SHIVIZ: "`shiviz`: a log for the ShiViz visualizer.",
+    OutputFormat.MERMAID: "`mermaid`: a Mermaid sequence diagram.",
+}
+
+
+def _output_option(diagrams: Sequence[OutputFormat]) -> Parameter:
+    """Return the -o option of a command that can also print these diagram formats."""
+    about = " ".join(
+        ["Output format, including diagrams.", *(_DIAGRAM_HELP[name] for name in diagrams)]
+    )
+    unlisted = Unlisted([name for name in DIAGRAMS if name not in diagrams])
+    return Parameter("output", Annotated[OutputFormat, "-o", "--output", about, unlisted], None)
 
 
 @cache
@@ -101,7 +122,10 @@ class Invocation:
     ) -> None:
         """The others: see `command`. Raises `InvalidRequestError` if it cannot print so."""
         if options.output in DIAGRAMS and not draws:
-            raise InvalidRequestError(f"only kvctl events prints {options.output}.")
+            raise InvalidRequestError(
+                f"this command does not support -o {options.output}",
+                hint=f"run `kvctl events -o {options.output}` to export events in that format",
+            )
         self.options = options
         self.out = Output(
             options.output, quiet=options.quiet, color=not options.no_color, shown=self.shown
@@ -158,7 +182,10 @@ class Invocation:
         """Say so at once where a command would wait without a word for nodes that do not run."""
         cluster = self.cluster()
         if not cluster.running_pids():
-            self.out.note(f"waiting: the cluster {cluster.name} is stopped; kvctl up starts it.")
+            self.out.note(
+                f"waiting for cluster {cluster.name!r}, which is not running; "
+                "run `kvctl up` to start it"
+            )
 
     def why_unreachable(self, error: ClusterUnreachableError) -> ClusterUnreachableError:
         """The error that says why nobody answers, if that is because nothing runs there."""
@@ -169,16 +196,22 @@ class Invocation:
             running, names = cluster.running_pids(), cluster.nodes
         except StoreError:
             return error
-        asked = error.message.partition(" ")[0]  # what is about one node begins with its name
         if not running:
             return ClusterUnreachableError(
-                f"the cluster {cluster.name} is stopped.", hint="kvctl up starts it again."
+                f"cluster {cluster.name!r} is not running", hint="run `kvctl up` to start it"
             )
-        if asked in names and asked not in running:
+        node = _only_node_in(error.message, names)
+        if node is not None and node not in running:
             return ClusterUnreachableError(
-                f"{asked} does not run.", hint=f"kvctl start {asked} starts it."
+                f"{node} is not running", hint=f"run `kvctl start {node}` to start it"
             )
         return error
+
+
+def _only_node_in(message: str, nodes: Iterable[str]) -> str | None:
+    """Return the node that the message mentions, or None if it mentions none or several."""
+    mentioned = set(re.findall(r"[\w-]+", message)).intersection(nodes)
+    return mentioned.pop() if len(mentioned) == 1 else None
 
 
 class Command:
@@ -188,7 +221,9 @@ class Command:
         self.name = name
         self.module = function.__module__
         self.function = function
-        self.goes_on = self.draws = False
+        self.goes_on = False
+        self.diagrams: Sequence[OutputFormat] = ()
+        """The diagram formats that the help and shell completion list for this command."""
         text, _, self.examples = (inspect.getdoc(function) or "").partition("\n\nExamples:\n")
         self.summary, _, self.about = text.partition("\n\n")
 
@@ -216,7 +251,10 @@ class Command:
             else:
                 is_argument = one.kind is not one.KEYWORD_ONLY
                 found.append(Parameter(name, hints[name], one.default, is_argument=is_argument))
-        return [*found, *fields_of(GlobalOptions)]
+        for option in fields_of(GlobalOptions):
+            lists_diagrams = option.name == "output" and self.diagrams
+            found.append(_output_option(self.diagrams) if lists_diagrams else option)
+        return found
 
     def take(self, words: list[str], given: Given) -> list[str]:
         """Note what is given for each option; the other words. Raises `InvalidRequestError`."""
@@ -230,12 +268,13 @@ class Command:
         if words:
             nodes = known_nodes(given.get("cluster", [None])[-1])
             raise InvalidRequestError(
-                f"{words[0]} is one word too many.",
+                f"unexpected argument {words[0]!r}",
                 hint=hint_for_more_words(self.path, words[0], nodes),
             )
         for one in self.parameters:
             if one.default is inspect.Parameter.empty and one.name not in given:
-                raise InvalidRequestError(f"{one} is missing.", hint=help_of(self.path))
+                missing = f"missing {'option' if one.flags else 'argument'} {one}"
+                raise InvalidRequestError(missing, hint=help_of(self.path))
         return {
             one.name: one.read(given[one.name]) if one.name in given else one.default
             for one in self.parameters
@@ -247,7 +286,7 @@ class Command:
         for name, group in self._groups.items():
             values[name] = group(**{one: values.pop(one) for one in group.__struct_fields__})
         options = values.pop("global_options")
-        invocation = Invocation(options, goes_on=self.goes_on, draws=self.draws)
+        invocation = Invocation(options, goes_on=self.goes_on, draws=bool(self.diagrams))
         try:
             return self.function(invocation, **values)
         except ClusterUnreachableError as error:
@@ -274,7 +313,7 @@ CommandFunction = Callable[Concatenate[Invocation, Parameters], ExitCode | None]
 
 
 def command(
-    name: str, *, goes_on: bool = False, draws: bool = False
+    name: str, *, goes_on: bool = False, draws: bool | Sequence[OutputFormat] = False
 ) -> Callable[[CommandFunction[Parameters]], CommandFunction[Parameters]]:
     """Register a function as a command.
 
@@ -282,12 +321,14 @@ def command(
     the options. The function returns its exit code, if that is not 0.
 
     `goes_on`: a closed stdout does not end the command. This is for commands that change something,
-    and for those whose exit code is the answer. `draws`: the command can also print diagrams.
+    and for those whose exit code is the answer. `draws`: the diagram formats that the command can
+    print, or True for all of them.
     """
 
     def register(function: CommandFunction[Parameters]) -> CommandFunction[Parameters]:
         made = Command(name, function)
-        made.goes_on, made.draws = goes_on, draws
+        made.goes_on = goes_on
+        made.diagrams = DIAGRAMS if draws is True else draws or ()
         _registered.append(made)
         return function
 

@@ -55,32 +55,58 @@ Level = Literal["local", "quorum", "each"]
 """In which data centers a request needs a quorum."""
 NODE_COUNT = Between(1, NODES_MAX)
 
-Key = Annotated[bytes, "KEY", "The key: UTF-8 text, 1 KiB at most."]
-Prefix = Annotated[bytes, "PREFIX", "Only keys that begin so (default: all)."]
-Limit = Annotated[int | None, "Stop after so many keys.", Between(1)]
-Via = Annotated[str | None, "NODE", "Ask exactly this node, whatever it can reach.", known_nodes]
-RequestMode = Annotated[Mode | None, "Quorum of this request: owners only, or stand-ins too."]
-ReadQuorum = Annotated[int | None, "-r", "R, the answers to wait for.", Between(1)]
-WriteQuorum = Annotated[int | None, "-w", "W, the acknowledgements to wait for.", Between(1)]
-Context = Annotated[str | None, "TOKEN", "Supersede just what whoever printed this context saw."]
-Trace = Annotated[Path | None, "Append a trace of the request, as OTLP JSON."]
-Target = Annotated[str, "URL", "Another store, such as redis://HOST:PORT or cassandra://HOST."]
-For = Annotated[Seconds | None, "Undo it by itself after so long, such as 10s."]
-Explain = Annotated[bool, "Say on stderr what this means, and what it says here."]
+Key = Annotated[bytes, "KEY", "Key (UTF-8 text, up to 1 KiB)."]
+Prefix = Annotated[bytes, "PREFIX", "Key prefix to match (default: all keys)."]
+Limit = Annotated[int | None, "Maximum number of keys to list.", Between(1)]
+Via = Annotated[
+    str | None, "NODE", "Node to send the request to, without failing over to another.", known_nodes
+]
+RequestMode = Annotated[
+    Mode | None,
+    "Quorum mode for this request. `sloppy`: fallback nodes count toward R and W. "
+    "`strict`: only primary replicas do.",
+]
+ReadQuorum = Annotated[
+    int | None, "-r", "Read quorum: the number of replicas that must respond.", Between(1)
+]
+WriteQuorum = Annotated[
+    int | None, "-w", "Write quorum: the number of replicas that must acknowledge.", Between(1)
+]
+Context = Annotated[
+    str | None,
+    "TOKEN",
+    "Causal context from an earlier `get`. Overwrites only the versions that read returned.",
+]
+Trace = Annotated[Path | None, "File to append a trace of the request to, in OTLP JSON format."]
+Target = Annotated[
+    str, "URL", "External store to use, such as redis://HOST:PORT or cassandra://HOST."
+]
+For = Annotated[Seconds | None, "Time after which the action is undone automatically, such as 10s."]
+Explain = Annotated[bool, "Print an explanation of the output to stderr."]
 
 
 class At(Struct, frozen=True):
     """Where requests are made, in a cluster of several data centers."""
 
-    level: Annotated[Level | None, "In place of -r and -w: where a quorum is needed."] = None
-    dc: Annotated[str | None, "DC", "The data center to ask, while it is up.", known_centers] = None
+    level: Annotated[
+        Level | None,
+        "Consistency level, instead of -r or -w. `local`: a majority of the replicas in one data "
+        "center. `quorum`: a majority of all replicas. `each`: a majority in every data center.",
+    ] = None
+    dc: Annotated[
+        str | None,
+        "DC",
+        "Data center to send requests to, as long as it is reachable.",
+        known_centers,
+    ] = None
 
     def refuse_with(self, r: int | None, w: int | None) -> None:
         """Raises `InvalidRequestError` if there is a level and a number of replicas."""
         if self.level is not None and (r, w) != (None, None):
             raise InvalidRequestError(
-                "a level and a number of replicas contradict each other.",
-                hint="--level says where a quorum is needed; -r and -w count owners anywhere.",
+                "--level cannot be combined with -r or -w",
+                hint="use --level to choose which data centers need a quorum, or -r and -w to "
+                "count replicas in any data center",
             )
 
 
@@ -94,7 +120,8 @@ def refuse_together(**given: object) -> None:
     were_given = [name for name, value in given.items() if value is not None and value is not False]
     named = [f"--{name.strip('_').replace('_', '-')}" for name in were_given]
     if len(named) > 1:
-        raise InvalidRequestError(f"{' and '.join(named)} contradict each other.")
+        listed = f"{', '.join(named[:-1])} and {named[-1]}"
+        raise InvalidRequestError(f"{listed} cannot be used together")
 
 
 def refuse_file(directory: Path, hint: str) -> None:
@@ -104,4 +131,4 @@ def refuse_file(directory: Path, hint: str) -> None:
     """
     place = next(place for place in (directory, *directory.parents) if place.exists())
     if not place.is_dir():
-        raise InvalidRequestError(f"{place} is a file, not a directory.", hint=hint)
+        raise InvalidRequestError(f"{place} is a file, not a directory", hint=hint)

@@ -4,7 +4,7 @@
         run: Invocation,
         keys: Annotated[list[bytes], "KEY", "One key or several."],
         *,
-        r: Annotated[int | None, "-r", "R, the answers to wait for.", Between(1)] = None,
+        r: Annotated[int | None, "-r", "Read quorum.", Between(1)] = None,
         at: At,
     ) -> None:
 
@@ -16,7 +16,7 @@ The type says how words are read, so that a command has values at hand and no te
 
     bool               a flag
     int, float         a number, `Between` two others if that is said
-    Literal, an Enum   one of these words
+    Literal, an Enum   one of these words; those that are `Unlisted` are not advertised
     str, Path, bytes   as it is; bytes are those that the shell passed, in any locale
     Seconds            200ms, 5s, 1h30m; Milliseconds need their unit
     Share              10%
@@ -82,6 +82,12 @@ class Between(NamedTuple):
     most: float = inf
 
 
+class Unlisted(NamedTuple):
+    """Choices that are accepted, but omitted from help, errors and shell completion."""
+
+    choices: Sequence[str]
+
+
 class Parameter:
     """An option or an argument."""
 
@@ -101,6 +107,9 @@ class Parameter:
             self.choices = get_args(self.kind)
         elif isinstance(self.kind, EnumType):
             self.choices = tuple(self.kind)
+        self._accepted = self.choices
+        unlisted = next((one.choices for one in said if isinstance(one, Unlisted)), ())
+        self.choices = tuple(choice for choice in self.choices if choice not in unlisted)
         self.value = f"<{'|'.join(self.choices)}>" if self.choices else ""
         """What stands for the value in the help."""
         self.value = "".join(value) or self.value or _STANDS_FOR.get(self.kind, name.upper())
@@ -120,15 +129,14 @@ class Parameter:
             return True
         if "" in words and self.name not in MAY_BE_EMPTY:
             raise InvalidRequestError(
-                f"{self} is empty.",
-                hint="is a shell variable not set? Leave it out, if none is meant.",
+                f"{self} must not be empty", hint="check for an unset shell variable"
             )
         if get_origin(self.kind) is tuple:
             return tuple(split_list(words))
         if get_origin(self.kind) is dict:
             kind = get_args(self.kind)[1]
             assigned = assignments(words, named=str(self), example=self.value)
-            return {name: self._read(one, kind, f"{self} {name}=") for name, one in assigned}
+            return {name: self._read(one, kind, f"{self} for {name}") for name, one in assigned}
         if get_origin(self.kind) is list:
             return [self._read(one, get_args(self.kind)[0], str(self)) for one in words]
         return self._read(words[-1], self.kind, str(self))
@@ -138,8 +146,10 @@ class Parameter:
             return _READERS[kind](word, named)
         if kind in (int, float):
             return self._number(word, kind, named)
-        if self.choices and word not in self.choices:
-            raise InvalidRequestError(f"{named} is {' or '.join(self.choices)}, not {word!r}.")
+        if self.choices and word not in self._accepted:
+            *others, last = self.choices
+            expected = f"{', '.join(others)} or {last}" if others else last
+            raise InvalidRequestError(f"{named} must be {expected}, not {word!r}")
         return kind(word) if isinstance(kind, type) else word
 
     def _number(self, word: str, kind: Any, named: str) -> Any:
@@ -150,10 +160,21 @@ class Parameter:
             number = nan
         if least <= number <= most:
             return min(number, sys.maxsize) if kind is int and least > -inf else number
-        a_number = "a whole number" if kind is int else "a number"
-        if least > -inf:
-            a_number += f" from {least:g} {'on' if most == inf else f'to {most:g}'}"
-        raise InvalidRequestError(f"{named} takes {a_number}, not {word[:80]!r}.")
+        expected = _describe_range(kind, self._limits)
+        raise InvalidRequestError(f"{named} must be {expected}, not {word[:80]!r}")
+
+
+def _describe_range(kind: type, limits: Between) -> str:
+    """Describe the accepted numbers, for example "an integer from 1 to 256"."""
+    noun, spec = ("an integer", ".0f") if kind is int else ("a number", "g")
+    least, most = limits
+    if least == -inf:
+        return noun
+    if most < inf:
+        return f"{noun} from {least:{spec}} to {most:{spec}}"
+    if kind is int and least in (0, 1):
+        return "a positive integer" if least else "a non-negative integer"
+    return f"{noun} of at least {least:{spec}}"
 
 
 def assignments(words: Iterable[str], *, named: str, example: str) -> Iterable[tuple[str, str]]:
@@ -162,7 +183,7 @@ def assignments(words: Iterable[str], *, named: str, example: str) -> Iterable[t
     for part in split_list(words):
         name, _, value = part.partition("=")
         if not name or not value:
-            raise InvalidRequestError(f"{named} takes {example}, not {part!r}.")
+            raise InvalidRequestError(f"{named} must have the form {example}, not {part!r}")
         if assigned.setdefault(name, value) != value:
-            raise InvalidRequestError(f"{named} gives {name} two values.")
+            raise InvalidRequestError(f"{named} has two different values for {name}")
     return assigned.items()

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from inspect import Parameter as Place
 from inspect import Signature
+from textwrap import dedent, indent
 from typing import Annotated, Any
 
 import typer
@@ -28,13 +29,21 @@ class ListedCommand(TyperCommand):
     """Its help also has lists under titles, such as the commands of a group."""
 
     arguments: Rows = ()
+    options_title = "Options"
     lists: Mapping[str, Rows] = {}
+    texts: Mapping[str, str] = {}
+    """Sections after the lists, by title. Their lines are printed without wrapping."""
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         _write(formatter, "Arguments", self.arguments)
-        super().format_options(ctx, formatter)
+        records = (parameter.get_help_record(ctx) for parameter in self.get_params(ctx))
+        _write(formatter, self.options_title, [record for record in records if record])
         for title, rows in self.lists.items():
             _write(formatter, title, rows)
+        for title, text in self.texts.items():
+            if text:
+                with formatter.section(title):
+                    formatter.write(f"{indent(dedent(text), '  ')}\n")
 
 
 def _write(formatter: Any, title: str, rows: Rows) -> None:
@@ -77,7 +86,7 @@ def _for_typer(one: Parameter) -> Any:
         return Annotated[list[str] if one.takes_many else str, shown]
     about, default = one.about, one.default
     if default and one.kind is not bool:
-        about += f" (Default: {format_duration(default) if one.kind is Seconds else default}.)"
+        about += f" Default: {format_duration(default) if one.kind is Seconds else default}."
     if one.kind is bool:
         return Annotated[bool, typer.Option(*one.flags, help=about)]
     return Annotated[list[str] | None, typer.Option(*one.flags, metavar=one.value, help=about)]
@@ -100,20 +109,23 @@ def read_options(
     )
     context = typer.Context(reader, allow_interspersed_args=to_the_end)
     try:
-        found, others, _ = reader.make_parser(context).parse_args(words)
+        found, others, _ = reader.make_parser(context).parse_args(list(words))
     except typer.TyperException as error:
-        raise _usage_error(command, str(getattr(error, "option_name", error)), options) from error
+        flag = str(getattr(error, "option_name", error))
+        raise _usage_error(command, flag, options, words) from error
     for name, values in found.items():
         given.setdefault(name, []).extend(values if isinstance(values, list) else [""])
     return others
 
 
-def _usage_error(command: str, name: str, options: Sequence[Parameter]) -> InvalidRequestError:
+def _usage_error(
+    command: str, name: str, options: Sequence[Parameter], words: Sequence[str]
+) -> InvalidRequestError:
     """What is wrong with the use of an option."""
     called = {flag: one for one in options for flag in one.flags}
     if name not in called:
-        hint = hint_for_option(command, name, called)
-        return InvalidRequestError(f"there is no option {name}.", hint=hint)
+        hint = hint_for_option(command, name, called, words)
+        return InvalidRequestError(f"unknown option {name}", hint=hint)
     if called[name].kind is bool:
-        return InvalidRequestError(f"{name} takes no value.")
-    return InvalidRequestError(f"{name} needs a value.", hint=help_of(command))
+        return InvalidRequestError(f"{name} does not take a value")
+    return InvalidRequestError(f"{name} requires a value", hint=help_of(command))

@@ -68,10 +68,10 @@ class Batch:
         on_done: Callable[[Pending], None] | None = None,
     ) -> None:
         if not isinstance(in_flight, int | Real):
-            raise wrong_type(in_flight, "in_flight is a number")
+            raise wrong_type(in_flight, "in_flight must be a number")
         if not 1 <= in_flight <= IN_FLIGHT_MAX:
             raise InvalidRequestError(
-                f"a batch can have from 1 to {IN_FLIGHT_MAX} requests in flight, not {in_flight}."
+                f"in_flight must be between 1 and {IN_FLIGHT_MAX}, not {in_flight}"
             )
         self.failed = 0
         """How many requests have failed so far."""
@@ -238,8 +238,8 @@ class Batch:
         """
         if self._completed is None:
             raise InvalidRequestError(
-                "this batch does not collect finished requests.",
-                hint="make it with collect=True, or give on_done.",
+                "this batch does not collect completed requests",
+                hint="create the batch with `collect=True`, or pass an `on_done` callback",
             )
         while self._completed or self.outstanding:
             if self._completed:

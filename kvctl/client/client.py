@@ -90,7 +90,7 @@ class Client:
     ) -> None:
         """`keys_dir` holds `client.key` and the nodes' public keys. Raises `ConfigError`,
         `OpenFilesError`."""
-        allow_open_files(client_files(len(config.nodes)), f"a client of {len(config.nodes)} nodes")
+        allow_open_files(client_files(len(config.nodes)), f"a client for {len(config.nodes)} nodes")
         self.cluster = config.name
         """The cluster's name."""
         self._config = config
@@ -179,14 +179,14 @@ class Client:
         holds them together already, and reads no others. Raises as `get`, at any page.
         """
         if not isinstance(limit, SupportsIndex | None):
-            raise wrong_type(limit, "a limit is a whole number")
+            raise wrong_type(limit, "limit must be an integer")
         if limit is not None and limit < 0:
-            raise InvalidRequestError(f"a limit cannot be negative: {limit}.")
+            raise InvalidRequestError(f"limit must be a non-negative integer, not {limit}")
         self.check_replicas(r=r)  # refused now, not with the first key
         pages = self._pages(
             partial(
                 self._builder.page,
-                prefix=as_bytes(prefix, "a prefix"),
+                prefix=as_bytes(prefix, "prefix"),
                 limit=max(1, min(limit or SCAN_PAGE_KEYS, SCAN_PAGE_KEYS)),
                 r=r,
                 keys_only=keys_only,
@@ -312,13 +312,13 @@ class Client:
         connections = self._loop.router.connections
         if pending.via is not None and str(pending.via) not in connections:
             if not isinstance(pending.via, str):
-                raise wrong_type(pending.via, "via is the name of a node")
+                raise wrong_type(pending.via, "via must be a node name")
             self._loop.renew_map()  # it may have joined since
             pending.restart_clock()
             if pending.via not in connections:
                 raise InvalidRequestError(
-                    f"there is no node {pending.via!r}.",
-                    hint=f"the nodes are {', '.join(sorted(connections))}.",
+                    f"unknown node {pending.via!r}",
+                    hint=f"use one of these nodes: {', '.join(sorted(connections))}",
                 )
         self._requests += 1
         if self._requests == _REQUESTS_WITHOUT_MAP:

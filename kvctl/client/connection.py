@@ -121,7 +121,7 @@ class Connection:
         try:
             socket = wiring.sockets.open(self.name)
         except ConfigError:
-            self.close(now, "has no readable key here")
+            self.close(now, "has no readable public key on this machine")
             return False
         self.monitor = wiring.sockets.monitor(socket, _CLOSED_EVENTS)
         socket.connect(self.endpoint)
@@ -232,7 +232,7 @@ class Connection:
 
     def _describe_failure(self, event: int) -> str:
         if event & _HANDSHAKE_FAILED:
-            return "refused the keys of this cluster"
+            return "rejected this cluster's authentication keys"
         if self.state is ConnectionState.READY:
             return "closed the connection"
         return "refused the connection"

@@ -44,10 +44,10 @@ def error_of_second_user(thread: int) -> InvalidRequestError:
     """Why nobody can wait for an answer now. `thread`: the one that does so already."""
     if thread != get_ident():
         return InvalidRequestError(
-            "another thread is using this client.",
-            hint="a client belongs to one thread: make one for each, with kvctl.connect.",
+            "another thread is using this client",
+            hint="create a separate client for each thread with `kvctl.connect()`",
         )
     return InvalidRequestError(
-        "a callback cannot wait for another request.",
-        hint="submit from a callback, and wait outside of it.",
+        "a callback cannot wait for another request",
+        hint="submit the request in the callback, and wait for it outside the callback",
     )

@@ -54,13 +54,13 @@ from kvctl_node.protocol.client_messages import (
 )
 
 _OVERWRITE = int(PutKind.OVERWRITE)
-_HINT_INDETERMINATE = "read the key to see whether it was stored; putting it again is safe."
+_HINT_INDETERMINATE = "read the key to check whether the write was applied; it is safe to retry"
 _HINT_MAY_DOUBLE = (
-    "read the key before you write it again: if it was stored, the same write, with --blind or an "
-    "older --context, would stand beside it as a sibling."
+    "read the key before you retry: if the write was applied, repeating it with --blind or an "
+    "old --context creates a sibling"
 )
 _ABOUT_THE_KEY = "kvctl resolve KEY"
-_HINT_UNREACHABLE = "kvctl status shows which nodes run; kvctl up starts them."
+_HINT_UNREACHABLE = "run `kvctl status` to check the nodes, or `kvctl up` to start them"
 
 
 GRACE_SHARE = 0.02
@@ -287,7 +287,7 @@ class PendingPage(Pending):
         assert isinstance(reply, ScanDone) and isinstance(request, ClientScan)
         following = reply.next_partition, reply.next_key
         if following == (request.partition, request.key):
-            raise ProtocolError("a node answered a scan with the place it began at.")
+            raise ProtocolError("a node returned a scan page that did not advance the cursor")
         return Page(reply.entries, following if following[0] >= 0 else None)
 
 
@@ -307,7 +307,8 @@ def error_of_refusal(pending: Pending, failed: Failed) -> StoreError:
     error = ERROR_BY_FAILURE.get(failed.kind, StoreError)(failed.message, hint=hint)
     if pending.writes and pending.unanswered_by and not isinstance(error, IndeterminateError):
         return IndeterminateError(
-            f"an earlier attempt went unanswered and may have been applied; then: {failed.message}",
+            "an earlier attempt got no response and may have been applied; "
+            f"the retry failed: {failed.message}",
             hint=_hint_of_unknown_fate(pending),
         )
     return error
@@ -317,7 +318,7 @@ def error_of_lost_answer(pending: Pending, why: str) -> StoreError:
     """What can be said of a request whose answer nobody here is going to take in."""
     if pending.writes:
         return IndeterminateError(why, hint=_hint_of_unknown_fate(pending))
-    return UnavailableError(why, hint="ask again.")
+    return UnavailableError(why, hint="retry the request")
 
 
 def _hint_of_unknown_fate(pending: Pending) -> str:
@@ -334,16 +335,18 @@ def error_of_silence(pending: Pending, sent: bool, circumstances: str) -> StoreE
     sent = sent or bool(pending.unanswered_by)
     if pending.writes and sent:
         return IndeterminateError(
-            f"no answer in time, the write may have been applied ({circumstances}).",
+            f"no response before the timeout; the write may have been applied ({circumstances})",
             hint=_hint_of_unknown_fate(pending),
         )
     if pending.refusal is not None:
         return error_of_refusal(pending, pending.refusal)
     if sent:
-        return UnavailableError(f"no answer in time ({circumstances}).", hint=_HINT_UNREACHABLE)
+        return UnavailableError(
+            f"no response before the timeout ({circumstances})", hint=_HINT_UNREACHABLE
+        )
     return ClusterUnreachableError(
-        f"no node could be asked: {circumstances}."
+        f"cannot reach any node: {circumstances}"
         if pending.via is None
-        else f"{pending.via} could not be asked: {circumstances}.",
+        else f"cannot send the request: {circumstances}",
         hint=_HINT_UNREACHABLE,
     )

@@ -108,8 +108,8 @@ class RequestBuilder:
         """The options of `Client.put`, for as many puts and deletes as they hold for."""
         if blind and context is not None:
             raise InvalidRequestError(
-                "a blind put supersedes nothing, so it cannot have a context.",
-                hint="give either the context or blind.",
+                "a blind put overwrites nothing, so it cannot take a causal context",
+                hint="pass either `context` or `blind`, not both",
             )
         return (
             _CONTEXT if context is not None else _BLIND if blind else _OVERWRITE,
@@ -191,7 +191,7 @@ class RequestBuilder:
         """The options of `Client.get`, for as many gets as they hold for. `lists`: they belong to a
         listing of many keys, and say when each version was written."""
         if repair not in _REPAIRS:
-            raise InvalidRequestError(f"repair must be async or blocking, not {repair!r}.")
+            raise InvalidRequestError(f"repair must be async or blocking, not {repair!r}")
         return (
             self.replicas("r", r, level),
             0 if mode is None else _number_of(QuorumMode, mode),
@@ -269,7 +269,7 @@ class RequestBuilder:
     def key_bytes(self, key: str | bytes) -> bytes:
         """The key as bytes. Raises `InvalidRequestError` or `TooLargeError`. HOT PATH."""
         if type(key) is not bytes:
-            key = as_bytes(key, "a key")
+            key = as_bytes(key, "key")
         if not (0 < len(key) <= self._key_bytes_max and key.isascii()):
             check_key(key, self._key_bytes_max)
         return key
@@ -277,11 +277,11 @@ class RequestBuilder:
     def value_bytes(self, value: str | bytes) -> bytes:
         """The value as bytes. Raises `InvalidRequestError` or `TooLargeError`."""
         if type(value) is not bytes:
-            value = as_bytes(value, "a value")
+            value = as_bytes(value, "value")
         if len(value) > self._value_bytes_max:
             raise TooLargeError(
-                f"the value has {len(value)} bytes, the limit is {self._value_bytes_max}.",
-                hint="limits.value_bytes_max in the cluster's configuration sets it.",
+                f"value is too large: {len(value)} bytes (the limit is {self._value_bytes_max})",
+                hint="use a smaller value, or raise limits.value_bytes_max in the configuration",
             )
         return value
 
@@ -290,13 +290,13 @@ class RequestBuilder:
         limits = self._limits
         if len(values) > limits.siblings_max:
             raise TooLargeError(
-                f"the key would have {len(values)} siblings, the limit is {limits.siblings_max}."
+                f"the key would have {len(values)} siblings (the limit is {limits.siblings_max})"
             )
         size_bytes = sum(len(value) + SIBLING_BYTES for value in values if value is not None)
         if size_bytes > limits.record_bytes_max:
             raise TooLargeError(
-                f"the key's siblings would have {size_bytes} bytes together, the limit is "
-                f"{limits.record_bytes_max}."
+                f"the key's siblings would total {size_bytes} bytes "
+                f"(the limit is {limits.record_bytes_max})"
             )
 
     def replicas(self, letter: str, count: int | None, level: str | None = None) -> int:
@@ -307,7 +307,7 @@ class RequestBuilder:
         """
         if level is not None:
             if count is not None:
-                raise InvalidRequestError("a level and a number of replicas contradict each other.")
+                raise InvalidRequestError(f"level and {letter} cannot be used together")
             number = _number_of(Level, level)
             return number if self._has_centers else 0
         if count is None:
@@ -318,15 +318,17 @@ class RequestBuilder:
             self._n = self._n if known is None else known.quorum.n
         if count not in range(1, self._n + 1):
             raise InvalidRequestError(
-                f"{letter} must be between 1 and N={self._n}, not {count!r}.",
-                hint=f"choose {letter} from 1 to {self._n}.",
+                f"{letter} must be between 1 and N={self._n}, not {count!r}",
+                hint=f"use a quorum no larger than the replication factor ({self._n})",
             )
         return int(count)
 
     def token(self, key: bytes, context: str) -> bytes:
         """What travels of a context. Raises `InvalidRequestError` or `WrongContextError`."""
         if not isinstance(context, str):
-            raise wrong_type(context, "a context is text", "it is `.context` of a get or a put.")
+            raise wrong_type(
+                context, "context must be a string", "pass the `.context` of a get or put result"
+            )
         token = token_from_text(context)
         decode_token(token, cluster_id=self._cluster_id, key=key)
         return token
@@ -338,25 +340,25 @@ def check_key(key: bytes, bytes_max: int) -> None:
         key.decode("utf-8")
     except UnicodeDecodeError as error:
         raise InvalidRequestError(
-            "a key must be valid UTF-8 text.",
-            hint="encode binary keys, for example as hex or base64.",
+            "key must be valid UTF-8",
+            hint="encode binary keys, for example as hex or base64",
         ) from error
     if not key:
-        raise InvalidRequestError("a key cannot be empty.")
+        raise InvalidRequestError("key must not be empty")
     if len(key) > bytes_max:
         raise TooLargeError(
-            f"the key has {len(key)} bytes, the limit is {bytes_max}.",
-            hint="limits.key_bytes_max in the cluster's configuration sets it.",
+            f"key is too long: {len(key)} bytes (the limit is {bytes_max})",
+            hint="use a shorter key, or raise limits.key_bytes_max in the configuration",
         )
 
 
 def check_timeout(timeout_s: float) -> float:
     """Raises `InvalidRequestError` unless the timeout is more than a millisecond and finite."""
     if not isinstance(timeout_s, float | Real):
-        raise wrong_type(timeout_s, "a timeout is a number of seconds")
+        raise wrong_type(timeout_s, "timeout must be a number of seconds")
     if not 0.001 <= timeout_s <= 86_400:
         raise InvalidRequestError(
-            f"a timeout must be from 1 millisecond to a day, not {timeout_s} seconds."
+            f"timeout must be between 1 millisecond and 1 day, not {timeout_s} seconds"
         )
     return timeout_s
 
@@ -371,7 +373,7 @@ def _number_of(kind: type[QuorumMode] | type[Level], text: str) -> int:
 
 def wrong_type(given: object, rule: str, hint: str = "") -> InvalidRequestError:
     """The error for an argument that is not what the rule says."""
-    return InvalidRequestError(f"{rule}, not {type(given).__name__}.", hint=hint)
+    return InvalidRequestError(f"{rule}, not {type(given).__name__}", hint=hint)
 
 
 def as_bytes(given: object, what: str) -> bytes:
@@ -380,11 +382,11 @@ def as_bytes(given: object, what: str) -> bytes:
     if not isinstance(given, str):
         if isinstance(given, bytes | bytearray | memoryview):
             return bytes(given)
-        raise wrong_type(given, f"{what} is bytes or text")
+        raise wrong_type(given, f"{what} must be bytes or str")
     try:
         return given.encode("utf-8")
     except UnicodeEncodeError as error:
         raise InvalidRequestError(
-            f"{what} must be valid Unicode text.",
-            hint="it holds half of a surrogate pair; only a value may be any bytes.",
+            f"{what} must be valid Unicode text",
+            hint="remove the unpaired surrogate; only values can hold arbitrary bytes",
         ) from error

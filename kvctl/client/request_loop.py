@@ -156,7 +156,7 @@ class RequestLoop:
             self.add_connection(name, connection.endpoint)
         self.router.wanted.clear()
         self.router.forget_health()
-        why = "the answer goes to the process that this one was forked from."
+        why = "the request was sent before a fork, so the parent process receives the response"
         for pending in list(self._in_flight.values()):
             self._fail(pending, error_of_lost_answer(pending, why), monotonic())
 
@@ -166,7 +166,7 @@ class RequestLoop:
             if pending.on_settled == settled_by:
                 self._in_flight.pop(pending.request.id, None)
                 self._take_back(pending)
-                pending.abandon("its batch was left by an exception before an answer came.")
+                pending.abandon("an exception ended the batch before the response arrived")
 
     def add_connection(self, name: str, endpoint: str) -> None:
         """Know a node, without connecting to it yet."""
@@ -176,7 +176,7 @@ class RequestLoop:
         """Close all sockets. Requests in flight fail. Idempotent."""
         self.closed = True
         for pending in (*self._settled, *self._in_flight.values()):
-            pending.abandon("the client was closed before an answer came.")
+            pending.abandon("the client was closed before the response arrived")
         now = monotonic()
         for connection in self.router.connections.values():
             connection.close(now)
@@ -248,7 +248,7 @@ class RequestLoop:
                     else:
                         self._take(connection, reply.id, reply, now)
         except ProtocolError:
-            self._break(connection, "sent something that is not an answer", now)
+            self._break(connection, "sent a malformed response", now)
 
     def _take(self, connection: Connection, number: int, reply: ClientReply, now: float) -> None:
         """Take in the reply to one request. HOT PATH."""
@@ -260,7 +260,7 @@ class RequestLoop:
             if connection.name not in pending.late or not pending.overwrites:
                 self._finish(pending, now)
         elif type(reply) is not Failed:
-            self._break(connection, "sent an answer of another kind", now)
+            self._break(connection, "sent a response of the wrong type", now)
         elif connection.name == pending.node and pending.reply is None:
             # By a node that is no longer waited for it would say nothing about the others.
             self._on_failed(pending, reply, now)
@@ -432,4 +432,6 @@ class RequestLoop:
 
 
 def _error_of_closed_client() -> InvalidRequestError:
-    return InvalidRequestError("the client is closed.", hint="connect again.")
+    return InvalidRequestError(
+        "the client is closed", hint="create a new client with `kvctl.connect()`"
+    )

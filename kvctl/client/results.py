@@ -128,8 +128,8 @@ class GetResult:
         live = self._versions()
         if len(live) > 1:
             raise ConflictError(
-                f"{self.text} has {len(live)} conflicting versions.",
-                hint=f"{kvctl_command('resolve', self.text)} shows them and how to settle on one.",
+                f"key '{self.text}' has {len(live)} conflicting versions",
+                hint=f"run `{kvctl_command('resolve', self.text)}` to view and resolve them",
             )
         return live[0].value if live else None
 

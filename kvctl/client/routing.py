@@ -156,7 +156,9 @@ class Router:
     def circumstances(self, pending: Pending) -> str:
         """What each node that could have been asked did, for an error's sentence."""
         ordered = sorted(self._candidates(pending), key=attrgetter("name"))
-        return ", ".join(map(_describe, ordered)) or "it is no member"
+        if ordered:
+            return ", ".join(map(_describe, ordered))
+        return f"{pending.via} is not a cluster member" if pending.via else "no node is eligible"
 
     def _candidates(self, pending: Pending) -> list[Connection]:
         """Who may be asked at all, owners first, everybody else in random order."""
@@ -215,5 +217,5 @@ def _describe(connection: Connection) -> str:
     if connection.state is ConnectionState.BROKEN:
         return f"{connection.name} {connection.failure}"
     if connection.state is ConnectionState.CONNECTING:
-        return f"{connection.name} does not complete the connection"
-    return f"{connection.name} {'did not answer' if connection.silent else 'is connected'}"
+        return f"{connection.name} did not complete the handshake"
+    return f"{connection.name} {'did not respond' if connection.silent else 'is connected'}"

@@ -29,6 +29,7 @@ import msgspec
 
 from kvctl.errors import OutputError
 from kvctl.output.terminal.streams import ReaderGoneError, print_error, rows_on, silence_stdout
+from kvctl.output.text.counts import counted
 from kvctl.output.text.escaping import code_of, printable, printable_json
 
 VALUE_SHOWN_CHARS = 80
@@ -55,7 +56,7 @@ class OutputFormat(StrEnum):
 
 
 DIAGRAMS = (OutputFormat.SHIVIZ, OutputFormat.MERMAID)
-"""What only `kvctl events` can print."""
+"""Formats that only commands registered with `draws` can print."""
 
 
 class Table(msgspec.Struct, frozen=True):
@@ -133,7 +134,7 @@ class Output:
                 raise ReaderGoneError from error
         except OSError as error:
             silence_stdout()
-            raise OutputError(f"the output cannot be written: {error.strerror}.") from error
+            raise OutputError(f"cannot write to standard output: {error.strerror}") from error
 
     def clear_screen(self) -> None:
         """Begin again at the top, where a table is shown on a terminal."""
@@ -243,8 +244,8 @@ class Output:
     def note_shortened(self) -> None:
         """If `brief` cut any value, say how to see all of it."""
         if self.shortened:
-            values = "a value is" if self.shortened == 1 else f"{self.shortened:,} values are"
-            self.note(f"{values} shortened here; with -o jsonl, or into a pipe, all is written.")
+            values = counted(self.shortened, "value was", "values were")
+            self.note(f"{values} truncated; use -o jsonl or a pipe to get the full output")
 
     def _draw(self, table: Table) -> None:
         drawn = drawing().drawn_table(

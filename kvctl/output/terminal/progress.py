@@ -19,7 +19,7 @@ class Progress:
     ) -> None:
         """`counted`: what it counts, if these are no records."""
         self.records = 0
-        self._words = f"{label} {{:,}} {counted}"
+        self._words = f"{label}: {{:,}} {counted}"
         self._done = 0.0
         self._total = total
         self._shown = wanted and sys.stderr.isatty()

@@ -14,8 +14,9 @@ def check_terminal() -> None:
         return  # behind a browser tab: a pipe to the server that started this process
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise InvalidRequestError(
-            "the dashboard needs a terminal.", hint="kvctl status --watch works in a pipe."
+            "the dashboard requires a terminal",
+            hint="use `kvctl status --watch` to monitor the cluster without one",
         )
     if not sys.stderr.isatty():
         # Textual draws there: the screen would stay empty, and the file fill with pictures.
-        raise InvalidRequestError("the dashboard is drawn on stderr, which is no terminal.")
+        raise InvalidRequestError("the dashboard requires stderr to be a terminal")

@@ -39,7 +39,7 @@ def open_stdin(nothing: str, hint: str) -> BinaryIO:
     except io.UnsupportedOperation:
         return sys.stdin.buffer  # not a file: a Python program that calls kvctl has replaced it
     if mode == os.O_WRONLY:  # see `kvctl.__main__.occupy_standard_streams`
-        raise InvalidRequestError("standard input is closed.", hint=hint)
+        raise InvalidRequestError("standard input is closed", hint=hint)
     return sys.stdin.buffer
 
 

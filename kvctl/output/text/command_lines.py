@@ -15,8 +15,11 @@ from kvctl.output.text.escaping import command
 CLUSTERLESS = frozenset({"ls", "doctor", "demo", "run", "completion", "help", "version", "schema"})
 """Commands that are about no single cluster, or about one of their own."""
 
+QUOTED = r"""(?<!\w)(?:\$'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*")"""
+"""Pattern for a shell-quoted string. An apostrophe after a letter (node's) does not start one."""
+
 _QUOTED_OR_COMMAND = re.compile(
-    r"""  \$'(?:[^'\\]|\\.)*' | '[^']*' | "[^"]*"     # words that hold a key, whatever it says
+    rf""" {QUOTED}  # may hold a key that looks like a command
         | (?<![\w/.=-])kvctl\ (?=(?P<name>[a-z]+)\b)
     """,
     re.VERBOSE,

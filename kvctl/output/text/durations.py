@@ -26,18 +26,20 @@ def parse_duration(text: str, *, option: str, bare: bool = True) -> float:
     if _NUMBER.fullmatch(stripped):
         if not bare:
             raise InvalidRequestError(
-                f"{option} {stripped} has no unit.", hint=f"write {stripped}ms or {stripped}s."
+                f"{option} {stripped} is missing a unit", hint=f"use {stripped}ms or {stripped}s"
             )
         seconds = float(stripped)
     elif _WHOLE.fullmatch(stripped):
         seconds = sum(float(number) * _SECONDS[unit] for number, unit in _PART.findall(stripped))
     else:
         raise InvalidRequestError(
-            f"{option} is not a duration: {text!r}.",
-            hint="write a number and a unit, such as 200ms, 5s, 10m or 1h30m.",
+            f"{option} must be a duration, not {text!r}",
+            hint="use a number with a unit, such as 200ms, 5s, 10m or 1h30m",
         )
     if not 0 < seconds <= DURATION_MAX_S:
-        raise InvalidRequestError(f"{option} must be more than zero and at most a year: {text!r}.")
+        raise InvalidRequestError(
+            f"{option} must be greater than zero and at most one year, not {text!r}"
+        )
     return seconds
 
 
@@ -50,8 +52,8 @@ def parse_share(text: str, *, option: str) -> float:
     is_share = text.strip().endswith("%") and _NUMBER.fullmatch(number)
     if not is_share or not 0 < float(number) <= 100:
         raise InvalidRequestError(
-            f"{option} is not a share of the messages: {text!r}.",
-            hint=f"write a number up to 100 with a percent sign: {option} 10%.",
+            f"{option} must be a percentage, not {text!r}",
+            hint=f"use a positive number up to 100 with a percent sign, such as {option} 10%",
         )
     return float(number) / 100
 

@@ -18,7 +18,8 @@ def split_list(values: str | Iterable[str] | None) -> list[str]:
         parts = [part.strip() for part in value.split(",")]
         if not all(parts):
             raise InvalidRequestError(
-                "an empty name was given.", hint="leave it out, if none is meant."
+                "the list contains an empty name",
+                hint="check for an extra comma or an unset shell variable",
             )
         names.update(dict.fromkeys(parts))
     return list(names)

@@ -7,12 +7,13 @@ import re
 from collections.abc import Sequence
 
 from kvctl.output.text.cells import steady, width_of
-from kvctl.output.text.command_lines import command_line, of_cluster
+from kvctl.output.text.command_lines import QUOTED, command_line, of_cluster
 from kvctl.output.text.escaping import quoted
 
 _INDENT = "  "
 _PIECE = re.compile(
-    r"""[("'`]*kvctl(?:\ -c\ \S+)? (?:\ [a-z]+){0,2}                # its name, of two words at most
+    rf"""\(?`(?:{QUOTED}|[^`])*+`\S*  # a span in backticks; a quoted key may contain more of them
+       | [("'`]*kvctl(?:\ -c\ \S+)? (?:\ [a-z]+){{0,2}}  # a bare command's name
          (?:\ (?: '[^']*' | -\S+ | [A-Z][A-Z:|]*\b | \S*[0-9=<>:/*$']\S* ))*  # its arguments
          \S*
        | \S+""",

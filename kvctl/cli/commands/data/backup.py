@@ -29,21 +29,26 @@ from kvctl.output.text.escaping import command as command_words
 @command("backup")
 def backup(
     run: Invocation,
-    directory: Annotated[Path, "DIR", "Where to; made if it is not there."],
+    directory: Annotated[Path, "DIR", "Backup directory; created if it does not exist."],
     *,
-    r: Annotated[int | None, "-r", "R (default: enough to see every write).", Between(1)] = None,
+    r: Annotated[
+        int | None,
+        "-r",
+        "Read quorum (default: large enough to see every acknowledged write).",
+        Between(1),
+    ] = None,
     at: At,
 ) -> None:
     """Back up all records, including siblings, to a directory.
 
-    The nodes go on. Each key is as it was at one moment, after this command began: every write that
-    was acknowledged before is in it. Different keys may be from different moments.
+    The cluster keeps serving requests. The backup contains every write that was acknowledged before
+    the command started. It is not a point-in-time snapshot: each key is read at a different moment.
 
     Examples:
       kvctl backup monday
       kvctl backup /mnt/kv-$(date +%F) --timeout 1m
     """
-    refuse_file(directory, "name a directory; it is made if it is not there.")
+    refuse_file(directory, "specify a directory; it is created if it does not exist")
     refuse_backup_in(directory)
     cluster, config = run.open_cluster()
     with run.connect(at, r=r) as client, Progress("backup", wanted=not run.out.quiet) as progress:
@@ -57,27 +62,32 @@ def backup(
 @command("restore", goes_on=True)
 def restore(
     run: Invocation,
-    directory: Annotated[Path, "DIR", "The directory of a backup."],
+    directory: Annotated[Path, "DIR", "Directory that contains the backup."],
     *,
-    replace: Annotated[bool, "Overwrite what is there; delete keys that the backup lacks."] = False,
+    replace: Annotated[
+        bool, "Overwrite existing keys, and delete keys that are not in the backup."
+    ] = False,
     at: At,
 ) -> ExitCode:
     """Restore a backup into a cluster.
 
-    The cluster may be another one, with other nodes. Unless --replace is given it has to be empty.
-    Nothing is changed if the backup is not complete. After an interruption, do it again with
-    --replace. Siblings stay siblings, and keep their clocks: dumps of both clusters are equal. Only
-    where a key had been written here before, its clock counts on from there.
+    You can restore into a different cluster with different nodes. The cluster must be empty unless
+    you pass --replace. An incomplete backup is rejected before anything is written. If a restore is
+    interrupted, run it again with --replace.
+
+    Siblings and vector clocks are preserved, so both clusters produce the same dump. The exception
+    is a key that was previously written in the target cluster: its vector clock continues from the
+    existing one.
 
     Examples:
       kvctl restore monday
       kvctl -c copy restore monday --replace
     """
-    way = f"{command_words('kvctl', 'load', str(directory))} loads a file of records."
-    way = f"name the directory of a backup; {way}"
+    load = command_words("kvctl", "load", str(directory))
+    way = f"specify a backup directory, or run `{load}` to import a file of records"
     if directory.name in (RECORDS, SUMMARY):
         whole = command_words("kvctl", "restore", str(directory.parent))
-        way = f"{whole} restores the backup it is of."
+        way = f"run `{whole}` to restore the backup that contains this file"
     refuse_file(directory, way)
     summary, outcome = read_summary(directory), Outcome(run)
     with run.connect(at) as client, Progress("restore", wanted=not run.out.quiet) as progress:
@@ -87,7 +97,7 @@ def restore(
     if code := exit_code(restorer):
         return code
     if replace:
-        run.out.note(f"deleted, as the backup lacks them: {counted(deleted, 'key')}.")
+        run.out.note(f"deleted {counted(deleted, 'key')} not present in the backup")
     made_at = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(summary.made_at_s))
-    run.out.note(f"this is {summary.cluster} as it was at {made_at}.")
+    run.out.note(f"restored the backup of cluster {summary.cluster!r} taken at {made_at}")
     return ExitCode.DONE

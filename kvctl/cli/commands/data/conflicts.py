@@ -10,6 +10,7 @@ from __future__ import annotations
 import subprocess
 import sys
 from collections.abc import Iterable, Mapping
+from contextlib import closing
 from typing import Annotated
 
 import msgspec
@@ -27,9 +28,12 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, Explain, Key, Limit, Prefix, Via, refuse_together
 from kvctl.client import GetResult
 from kvctl.errors import ExitCode, KvctlError
-from kvctl.output.terminal.output import one_line
+from kvctl.output.terminal.output import Output, OutputFormat, Table, one_line
 from kvctl.output.terminal.streams import print_error_lines
 from kvctl_node.errors import InvalidRequestError
+
+TABLE_ROWS_MAX = 1000
+"""Rows to buffer before printing a table, so that a long listing streams in bounded memory."""
 
 
 class MergeFailedError(KvctlError):
@@ -50,37 +54,63 @@ def conflicts(
 ) -> None:
     """List keys that have conflicting versions (siblings).
 
-    One line each: the key, then dot=value for every version. A terminal gets the beginning of a
-    long value; a pipe, or -o jsonl, gets all of it. Writes that no replica has brought together yet
-    are not listed; a get, a hint or kvctl repair does that.
+    On a terminal, the output is a table with one row per version, and long values are truncated.
+    In a pipe, each line has a key followed by a tab-separated VERSION=VALUE pair for each version.
+    Pipes and -o jsonl get complete values.
+
+    A conflict is listed only after some replica holds the concurrent versions together. A read,
+    hinted handoff or `kvctl repair` brings them onto the same replica.
 
     Examples:
       kvctl conflicts
-      kvctl conflicts --explain    what siblings are, and which writes made these
+      kvctl conflicts --explain    explain siblings and the writes that caused them
       kvctl conflicts cart: -o jsonl | jq -r .key
     """
     found: dict[str, list[str]] = {}
     count = 0
-    with run.connect(at) as client:
+    with run.connect(at) as client, closing(_ConflictListing(run.out)) as listing:
         for result in client.scan(prefix, conflicts_only=True, limit=limit, via=via):
             siblings = result.siblings
             count += 1
             if count <= EXPLAINED_MAX:
                 found[result.text] = [format_dot(one.dot) for one in siblings]
-            versions = [f"{format_dot(one.dot)}={run.out.brief(one.value)}" for one in siblings]
-            run.out.item(
-                {"key": result.text, "siblings": [version.to_json() for version in siblings]},
-                "\t".join([one_line(result.key), *versions]),
-            )
+            listing.add(result)
     run.out.end_items()
     run.out.note_shortened()
     if explain:
         run.out.explain(explain_siblings(found, count - len(found)))
     elif found:
-        run.out.told(f"{dot_in_words(next(iter(found.values()))[0])}; --explain tells more.")
+        run.out.told(f"{dot_in_words(next(iter(found.values()))[0])}; add --explain for details")
     else:
-        begun = f" that begins with {prefix.decode(errors='replace')}" if prefix else ""
-        run.out.told(f"no key{begun} has siblings.")
+        matching = f" with prefix '{prefix.decode(errors='replace')}'" if prefix else ""
+        run.out.told(f"no keys{matching} have siblings")
+
+
+class _ConflictListing:
+    """Print keys and their siblings: as a table on a terminal, otherwise one line per key."""
+
+    def __init__(self, out: Output) -> None:
+        self._out = out
+        self._rows: list[tuple[str, str, str]] = []
+
+    def add(self, result: GetResult) -> None:
+        out, key, siblings = self._out, one_line(result.key), result.siblings
+        versions = [(format_dot(sibling.dot), out.brief(sibling.value)) for sibling in siblings]
+        if out.is_terminal and out.format is OutputFormat.TABLE:
+            self._rows += [(key, dot, value) for dot, value in versions]
+            if len(self._rows) >= TABLE_ROWS_MAX:
+                self.close()
+            return
+        out.item(
+            {"key": result.text, "siblings": [sibling.to_json() for sibling in siblings]},
+            "\t".join([key, *(f"{dot}={value}" for dot, value in versions)]),
+        )
+
+    def close(self) -> None:
+        """Print the buffered rows."""
+        rows, self._rows = self._rows, []
+        if rows:
+            self._out.result({}, Table(("KEY", "VERSION", "VALUE"), rows))
 
 
 @command("resolve", goes_on=True)
@@ -88,17 +118,18 @@ def resolve(
     run: Invocation,
     key: Key,
     *,
-    pick: Annotated[str | None, "DOT", "Keep this version, by its name, such as n1:3."] = None,
-    value: Annotated[bytes | None, "V", "Replace all versions by this value."] = None,
-    merge: Annotated[str | None, "CMD", "Replace them by what this shell command prints."] = None,
+    pick: Annotated[str | None, "DOT", "Version to keep, such as n1:3."] = None,
+    value: Annotated[bytes | None, "V", "New value that replaces all versions."] = None,
+    merge: Annotated[str | None, "CMD", "Shell command whose output replaces all versions."] = None,
     via: Via = None,
     at: At,
 ) -> ExitCode:
     """Replace a key's siblings with a single value.
 
-    Shows what it settles, then writes with the context of what it read: a version written
-    meanwhile survives. Without a rule it shows the versions and exits with 6. The command of
-    --merge reads them as JSON Lines.
+    The command prints the versions it replaces and writes with their causal context, so a version
+    written concurrently is kept as a sibling. Without --pick, --value or --merge, it lists the
+    versions and exits with code 6. The --merge command receives the versions as JSON Lines on
+    standard input.
 
     Examples:
       kvctl resolve cart:7                    show the versions
@@ -110,11 +141,11 @@ def resolve(
     with run.connect(at) as client:
         found = client.get(key, via=via)
         if not found.found:
-            raise KeyNotFoundError(f"{found.text} is not found.")
+            raise KeyNotFoundError(f"key '{found.text}' not found")
         if len(found.siblings) == 1:
             if run.out.is_json:
                 run.out.json_line(found.to_json())
-            run.out.note(f"{found.text} has one version; there is nothing to resolve.")
+            run.out.note(f"key '{found.text}' has only one version; nothing to resolve")
             return ExitCode.DONE
         if pick is not None:
             value = _picked(found, pick)
@@ -140,7 +171,10 @@ def _picked(found: GetResult, pick: str) -> bytes | None:
     versions = {format_dot(version.dot): version.value for version in found.siblings}
     if pick not in versions:
         known = ", ".join(versions)
-        raise InvalidRequestError(f"{found.text} has no version {pick}.", hint=f"it has {known}.")
+        raise InvalidRequestError(
+            f"key '{found.text}' has no version {pick!r}",
+            hint=f"pick one of these versions: {known}",
+        )
     return versions[pick]
 
 
@@ -152,9 +186,10 @@ def merged(key: str, versions: Iterable[Mapping[str, object]], command_line: str
         print_error_lines(merged.stderr.decode("utf-8", "surrogateescape"))
     # `mistyped | cat` ends with 0. An empty value without a complaint may be meant.
     if merged.returncode or (merged.stderr and not merged.stdout):
-        what = f"ended with {merged.returncode}" if merged.returncode else "printed no value"
+        what = f"exited with code {merged.returncode}" if merged.returncode else "printed no value"
         raise MergeFailedError(
-            f"the merge command {what}; nothing was written.",
-            hint="it gets one JSON object per version on stdin and prints the merged value.",
+            f"the merge command {what}; nothing was written",
+            hint="use a command that reads one JSON object per version from stdin and prints the "
+            "merged value",
         )
     return merged.stdout

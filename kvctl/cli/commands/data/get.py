@@ -30,29 +30,35 @@ if TYPE_CHECKING:
 @command("get")
 def get(
     run: Invocation,
-    keys: Annotated[list[bytes], "KEY", "One key or several."],
+    keys: Annotated[list[bytes], "KEY", "One or more keys to read."],
     *,
     r: ReadQuorum = None,
     mode: RequestMode = None,
     via: Via = None,
-    explain: Annotated[bool, "Say on stderr how the answer came about."] = False,
+    explain: Annotated[
+        bool, "Explain on stderr how the replicas' responses produced the result."
+    ] = False,
     repair: Annotated[
-        Literal["async", "blocking"], "Mend replicas that differ after the answer, or before it."
+        Literal["async", "blocking"],
+        "Read repair mode. `async`: repair stale replicas after responding. `blocking`: repair "
+        "them before responding.",
     ] = "async",
     at: At,
     trace: Trace = None,
 ) -> ExitCode:
     """Print the value of a key.
 
-    One key: its bytes, unchanged; only a terminal gets what is not printable by its code. Several:
-    one line each, key<TAB>value. Exits with 1 if a key is not found and with 6 if one has siblings;
-    those are listed on a terminal or with -o json.
+    For a single key, the value is written as raw bytes, except that non-printable characters are
+    escaped on a terminal. For several keys, each line has the form key<TAB>value.
+
+    The exit code is 1 if a key is not found, and 6 if a key has siblings. The siblings are listed
+    on a terminal and with -o json.
 
     Examples:
       kvctl get user:1
       kvctl get photo > photo.jpg
       kvctl get user:1 user:2 -o jsonl
-      kvctl get user:1 --explain      who answered with which version
+      kvctl get user:1 --explain      show the version each replica returned
     """
     worst = ExitCode.DONE
     with run.connect(at, r=r) as client:
@@ -76,12 +82,12 @@ def _show_get(run: Invocation, result: GetResult, *, alone: bool) -> ExitCode:
         hint = hint_for_pattern(result.text)
         if not hint and is_table:  # somebody expected the key; a script asks whether it is there
             way = kvctl_command("why", result.text)
-            hint = f"{way} tells whether it was written, and deleted."
-        return run.tell(KeyNotFoundError(f"{result.text} is not found.", hint=hint))
+            hint = f"run `{way}` to see whether the key was ever written or deleted"
+        return run.tell(KeyNotFoundError(f"key '{result.text}' not found", hint=hint))
     if len(result.siblings) > 1:
         if is_table:
             show_siblings(run, result)
-        told = f"{result.text} has {len(result.siblings)} conflicting versions."
+        told = f"key '{result.text}' has {len(result.siblings)} conflicting versions"
         return run.tell(ConflictError(told, hint=conflict_hint(result)))
     value = result.value or b""
     if alone and not run.out.is_json:

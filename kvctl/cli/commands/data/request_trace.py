@@ -55,7 +55,7 @@ _REMEMBERED = 8
 """The client may ask for the map at the same time."""
 SILENT = "kvctl.silent"
 """Names who was asked for a part of the work, and tells nothing."""
-_CLOCK = "monotonic clock of this machine, told by the client's wall clock"
+_CLOCK = "this machine's monotonic clock, aligned to the client's wall clock"
 
 
 @contextmanager
@@ -93,7 +93,7 @@ def _write(lines: BinaryIO, spans: Sequence[Span], cluster: str) -> None:
     try:
         lines.write(trace + b"\n")
     except OSError as error:
-        print_error(f"warning: the trace could not be written: {error.strerror}.")
+        print_error(f"warning: cannot write the trace: {error.strerror}")
 
 
 def _ask(nodes: NodeCommands, names: Iterable[str]) -> dict[str, TraceAnswer]:

@@ -19,7 +19,7 @@ def scan(
     run: Invocation,
     prefix: Prefix = b"",
     *,
-    keys_only: Annotated[bool, "Only the keys, not the values."] = False,
+    keys_only: Annotated[bool, "Print keys without their values."] = False,
     limit: Limit = None,
     r: ReadQuorum = None,
     via: Via = None,
@@ -27,11 +27,12 @@ def scan(
 ) -> None:
     """List keys and values, optionally by prefix.
 
-    In the order of the ring, not of the alphabet; sort sorts. Streams in bounded memory. Deleted
-    keys do not appear; a key with siblings appears without a value, and the exit code is 6.
+    Keys are listed in token ring order; pipe the output to `sort` for alphabetical order. Results
+    are streamed in bounded memory, and deleted keys are omitted. A key that has siblings is listed
+    without a value, and the command then exits with code 6.
 
     Examples:
-      kvctl scan user:                   key<TAB>value lines
+      kvctl scan user:                   one key<TAB>value line per key
       kvctl scan --keys-only | wc -l
       kvctl scan user: -o jsonl | jq -r .key
     """
@@ -47,15 +48,15 @@ def scan(
             value = f"\t{run.out.brief(siblings[0].value)}" if len(siblings) == 1 else ""
             run.out.line(one_line(result.key) + value)
             if len(siblings) > 1 and conflicts <= _CONFLICTS_NAMED:
-                run.out.warn(f"{result.text} has {len(siblings)} conflicting versions.")
+                run.out.warn(f"key '{result.text}' has {len(siblings)} conflicting versions")
     run.out.end_items()
     run.out.note_shortened()
     if not found:
         shown = prefix.decode(errors="replace")
-        run.out.told(f"no key begins with {shown}." if prefix else "no key is stored.")
+        run.out.told(f"no keys found with prefix '{shown}'" if prefix else "no keys found")
     if conflicts:
         keys = counted(conflicts, "key has", "keys have")
         raise ConflictError(
-            f"{keys} conflicting versions; everything was listed.",
-            hint="kvctl conflicts lists them with their versions.",
+            f"{keys} conflicting versions; the scan is otherwise complete",
+            hint="run `kvctl conflicts` to list the versions",
         )

@@ -29,33 +29,45 @@ from kvctl.errors import ExitCode
 from kvctl.experiments.check.targets.store_client import EXPIRY, StoreClient
 from kvctl.output.terminal.progress import Progress
 from kvctl.output.terminal.streams import open_stdin
+from kvctl.output.text.counts import counted
 from kvctl_node.errors import InvalidRequestError
 
 
 @command("load", goes_on=True)
 def load(
     run: Invocation,
-    file: Annotated[str, "FILE", "A file of JSON Lines; - is standard input."] = "-",
+    file: Annotated[str, "FILE", "JSON or JSON Lines file, or - for standard input."] = "-",
     *,
     w: WriteQuorum = None,
     in_flight: Annotated[
-        int | None, "Requests under way at once (default: 256, or 20 a node).", Between(1, 4096)
+        int | None,
+        "Maximum number of requests in flight (default: 256 or 20 per node, whichever is larger).",
+        Between(1, 4096),
     ] = None,
     target: Target = "",
     at: At,
-    merge: Annotated[str | None, "CMD", "With --target: settle siblings, as resolve does."] = None,
-    dry_run: Annotated[bool, "With --target: only print what would be made there first."] = False,
+    merge: Annotated[
+        str | None, "CMD", "Shell command that merges siblings, as in `resolve`. Requires --target."
+    ] = None,
+    dry_run: Annotated[
+        bool, "Print the schema that would be created, and load nothing. Requires --target."
+    ] = False,
 ) -> ExitCode:
     """Import records from JSON or JSON Lines.
 
-    Records are {"key","value","enc"}, or {"key","siblings":[...]}, which is restored as siblings:
-    one a line, in an array, or over several lines. Overwrites what is there; of several records
-    with one key the last wins. A record that is refused is named on stderr (after the first 20 they
-    are counted), the rest goes on, and the exit code is 1; if the worst was a write whose fate is
-    unknown, it is 4. When no node answers any more, or none acknowledges anything, it stops, and
-    says what was stored: 4 if something may have been, else 5.
+    Each record is an object of the form {"key","value","enc"}, or {"key","siblings":[...]} to
+    restore siblings. Records can be one per line, in an array, or spread over several lines.
+    Existing values are overwritten. If a key appears more than once, its last record wins.
 
-    With --target everything is read back in the end, and a difference means exit code 1.
+    A rejected record does not stop the import. The first 20 are reported on stderr, and the rest
+    are only counted. The exit code is 1 if any record was rejected, or otherwise 4 if the outcome
+    of any write is unknown.
+
+    If all nodes stop responding or acknowledging writes, the import stops and reports what was
+    stored. The exit code is then 4 if any record may have been stored, and 5 otherwise.
+
+    With --target, all records are read back after the import, and any mismatch results in exit
+    code 1.
 
     Examples:
       kvctl load records.jsonl
@@ -63,7 +75,7 @@ def load(
       kvctl dump | kvctl load --target cassandra://localhost
     """
     if not target and (merge is not None or dry_run):
-        raise InvalidRequestError("--merge and --dry-run are for --target.")
+        raise InvalidRequestError("--merge and --dry-run require --target")
     with ExitStack() as stack:
         if not dry_run:
             stream, size = _open(file, stack)
@@ -90,14 +102,16 @@ def _open(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:
     time."""
     try:
         if file == "-":
-            stream = open_stdin("there is nothing to load.", "name a file, or pipe JSON Lines in.")
+            stream = open_stdin(
+                "no input to load", "specify a file, or pipe JSON Lines to standard input"
+            )
         else:
             stream = stack.enter_context(open(file, "rb"))  # noqa: PTH123, SIM115 - the stack closes it
         found = os.fstat(stream.fileno())
     except io.UnsupportedOperation:  # not a file: a Python program that calls kvctl has replaced it
         return stream, None
     except OSError as error:
-        raise InvalidRequestError(f"cannot read {file}: {error.strerror}.") from error
+        raise InvalidRequestError(f"cannot read {file}: {error.strerror}") from error
     return stream, found.st_size if stat.S_ISREG(found.st_mode) else None
 
 
@@ -107,16 +121,19 @@ def dump(
     prefix: Prefix = b"",
     *,
     r: ReadQuorum = None,
-    sort: Annotated[bool, "In the order of the keys, to compare two dumps; in memory."] = False,
+    sort: Annotated[bool, "Sort records by key (in memory) so that dumps can be compared."] = False,
     target: Target = "",
     at: At,
 ) -> ExitCode:
     """Export all records as JSON Lines.
 
-    Always JSON Lines, whatever -o says; kvctl load reads them back, siblings included. Streams in
-    bounded memory, in the order of the ring. Deleted keys do not appear. It is no snapshot: a key
-    written meanwhile appears with its old or its new value. What a record cannot have of another
-    store is told; if whole keys are left out, the exit code is 1.
+    The output is always JSON Lines, regardless of -o, and `kvctl load` can import it, including
+    siblings. Records are streamed in token ring order, in bounded memory. Deleted keys are omitted.
+    A dump is not a snapshot: a key written during the dump can have either its old or its new
+    value.
+
+    With --target, a warning reports any data that the record format cannot represent. If entire
+    keys are skipped, the exit code is 1.
 
     Examples:
       kvctl dump > all.jsonl
@@ -131,8 +148,8 @@ def dump(
             if result.found:
                 run.out.json_line(record_document(result))
                 progress.advance()
-    run.out.note(f"{progress.records} record{'' if progress.records == 1 else 's'} written.")
+    run.out.note(f"exported {counted(progress.records, 'record')}")
     left_out: dict[str, int] = client.left_out if isinstance(client, StoreClient) else {}
     for what, count in left_out.items():
-        run.out.warn(f"left out: {what.format(f'{count} key' + 's' * (count != 1))}.")
+        run.out.warn(f"skipped {what.format(counted(count, 'key'))}")
     return ExitCode.NO if left_out.keys() - {EXPIRY} else ExitCode.DONE

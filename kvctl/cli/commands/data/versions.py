@@ -13,6 +13,7 @@ from kvctl.cluster.settings.guarantees.overlap import overlap
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.output.terminal.output import Table
 from kvctl.output.text.command_lines import kvctl_command
+from kvctl.output.text.counts import counted
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -33,8 +34,8 @@ def traced(run: Invocation, client: Client, file: Path | None) -> AbstractContex
         return nullcontext()
     if str(file) == "-":
         raise InvalidRequestError(
-            "--trace needs a file: what the command prints goes to standard output.",
-            hint="--trace /dev/stderr shows the trace.",
+            "--trace cannot write to standard output, which carries the command's result",
+            hint="specify a file, or use --trace /dev/stderr to print the trace",
         )
     from kvctl.cli.commands.data.request_trace import trace  # noqa: PLC0415 - only for --trace
 
@@ -51,20 +52,22 @@ def show_put(run: Invocation, result: PutResult, verb: str) -> None:
         return
     run.out.told(
         f"{verb} {result.text} on {', '.join(result.acked)} "
-        f"(coordinator {result.coordinator}, clock {format_clock(result.version)})."
+        f"(coordinator {result.coordinator}, clock {format_clock(result.version)})"
     )
     for holder, primary in sorted(result.hinted.items()):
-        run.out.told(f"{holder} stands in for {primary} and keeps a hint.")
+        run.out.told(f"fallback node {holder} stored a hint for {primary}")
     for holder in sorted({*result.away.values()} - {*result.hinted}):
         away = sorted(owner for owner, keeper in result.away.items() if keeper == holder)
         are, them = ("is", "it") if len(away) == 1 else ("are", "them")
-        run.out.told(f"{', '.join(away)} {are} away; {holder} is to keep a hint for {them}.")
+        run.out.told(f"{', '.join(away)} {are} unreachable; {holder} will store a hint for {them}")
     if result.degraded and not (result.hinted or result.away):
-        run.out.told("an owner of the key is away; a hint brings it this when it is back.")
+        run.out.told(
+            "a primary replica is unreachable; it will receive the write by hinted handoff"
+        )
     if result.siblings > 1 and not run.out.quiet:
         run.out.warn(
-            f"{result.text} now has {result.siblings} versions.",
-            hint=f"{kvctl_command('resolve', result.text)} shows them.",
+            f"key '{result.text}' now has {result.siblings} conflicting versions",
+            hint=f"run `{kvctl_command('resolve', result.text)}` to view them",
         )
 
 
@@ -73,7 +76,7 @@ def show_siblings(run: Invocation, result: GetResult) -> None:
     # Their clock is that of the key, and tells them not apart.
     rows = [(format_dot(one.dot), run.out.brief(one.value)) for one in result.siblings]
     title = f"{result.text}: {len(rows)} versions"
-    run.out.result(result.to_json(), Table(("PICK", "VALUE"), rows, title))
+    run.out.result(result.to_json(), Table(("VERSION", "VALUE"), rows, title))
     run.out.note_shortened()
 
 
@@ -81,9 +84,9 @@ def conflict_hint(result: GetResult) -> str:
     """How to settle a conflict."""
     pick = ("--pick", format_dot(result.siblings[0].dot))
     return (
-        f"{kvctl_command('resolve', result.text, options=pick)} keeps that version; "
-        f"--value and --merge put another in place of all. {kvctl_command('why', result.text)} "
-        "tells how it came to this."
+        f"run `{kvctl_command('resolve', result.text, options=pick)}` to keep that version, or "
+        "use --value or --merge to replace all versions; "
+        f"run `{kvctl_command('why', result.text)}` to see the write history"
     )
 
 
@@ -99,14 +102,31 @@ def format_clock(version: Sequence[tuple[str, int]]) -> str:
 def dot_in_words(dot: str) -> str:
     """What names a single write: `n1:3`."""
     node, _, count = dot.rpartition(":")
-    return f"{dot} is write number {count} of the key that {node} took"
+    return f"version {dot} is the {_ordinal(count)} write to its key coordinated by {node}"
+
+
+def _ordinal(digits: str) -> str:
+    suffix = {"1": "st", "2": "nd", "3": "rd"}.get(digits[-1:], "th")
+    return digits + ("th" if digits[-2:-1] == "1" else suffix)
+
+
+def _listed(items: Sequence[str]) -> str:
+    """Join items as in "n1, n2 and n3"."""
+    return f"{', '.join(items[:-1])} and {items[-1]}" if len(items) > 1 else "".join(items)
+
+
+def _braced(version: Sequence[tuple[str, int]]) -> str:
+    """Format a vector clock for use inside a sentence: `{n1:3, n2:1}`."""
+    return f"{{{', '.join(map(format_dot, version))}}}"
 
 
 def clock_in_words(version: Sequence[tuple[str, int]]) -> str:
     """What the numbers of a vector clock say."""
-    parts = [f"{count} that {node} took" for node, count in version]
-    clock = format_clock(version)
-    return f"{clock} is a vector clock: of the writes of this key, {', '.join(parts)}."
+    parts = [
+        f"{count:,} by {node}" if index else f"{counted(count, 'write')} coordinated by {node}"
+        for index, (node, count) in enumerate(version)
+    ]
+    return f"Vector clock {_braced(version)} records {_listed(parts) or 'no writes'}."
 
 
 # ------------------------------------------------------------------ why a read returned that
@@ -121,36 +141,39 @@ def explain_read(result: GetResult, quorum: QuorumConfig | None = None) -> Itera
     primaries, r = told.get("primaries", []), told.get("r", 0)
     stand_ins: dict[str, str] = told.get("stand_ins", {})
     answers: dict[str, Any] = told.get("answers", {})
-    yield f"partition {told.get('partition')}, owned by {', '.join(primaries)}."
-    asked = "them, with stand-ins for those away," if stand_ins else "them"
-    yield f"{result.coordinator} asked {asked} and waited for R={r} answers."
+    yield f"The key is in token range {told.get('partition')}, replicated on {_listed(primaries)}."
+    responses = "response" if r == 1 else "responses"
+    yield f"{result.coordinator} coordinated the read and waited for R={r} {responses}."
+    if stand_ins:
+        yield "Fallback nodes were queried in place of unreachable primary replicas."
     owners = [node for node in sorted(answers) if node not in stand_ins]
     if quorum is not None and len(owners) < r and r + quorum.w > len(primaries):
-        others = ", ".join(node for node in primaries if node not in owners)
-        answered = f"only {', '.join(owners)}" if owners else "none"
+        others = _listed([node for node in primaries if node not in owners])
+        answered = f"only {_listed(owners)}" if owners else "none of them"
         yield (
-            f"R+W > N did not decide this read: it counts owners, and {answered} of them answered "
-            f"in time. A write that only {others} took would be missing."
+            "The R+W > N guarantee does not apply to this read: it counts primary replicas, and "
+            f"{answered} responded in time."
         )
+        yield f"The read would miss a write stored only on {others}."
     elif quorum is not None:
         yield overlap(len(primaries), r, quorum.w, quorum.mode)
     unreachable = told.get("unreachable", [])
     if unreachable:
-        yield f"{', '.join(unreachable)} could not be reached."
+        yield f"{_listed(unreachable)} could not be reached."
     for node, answer in sorted(answers.items()):
-        role = f", standing in for {stand_ins[node]}," if node in stand_ins else ""
-        yield f"{node}{role} answered with {_answer(answer)}."
+        role = f", the fallback node for {stand_ins[node]}," if node in stand_ins else ""
+        yield f"{node}{role} {_answer(answer)}."
     silent = [node for node in told.get("silent", []) if node not in unreachable]
     if silent:
-        yield f"{', '.join(silent)} had not answered when the answer was given."
+        yield f"{_listed(silent)} had not responded when the read completed."
     yield _outcome(result)
     seen = [answer["version"] for answer in answers.values() if answer["current"]]
     if result.found and seen:
         yield clock_in_words(seen[0])
+        yield f"The causal context of this read is {_braced(seen[0])}; -o json prints its token."
         yield (
-            f"the context of this answer is {format_clock(seen[0])}: put --context replaces "
-            "exactly what that has seen, and leaves beside it what others write meanwhile (-o json "
-            "prints it)."
+            "Pass the token to `put --context` to overwrite only the versions that this read saw "
+            "and keep concurrent writes as siblings."
         )
 
 
@@ -163,16 +186,18 @@ def is_tombstone(result: GetResult) -> bool:
 def _answer(answer: dict[str, Any]) -> str:
     version = answer.get("version")
     if version is None:
-        return "no copy"
-    age = "the newest of the answers" if answer.get("current") else "an older or partial one"
-    return f"{format_clock(version) or 'an empty clock'}, {age}"
+        return "has no record of the key"
+    age = "the newest among the responses" if answer.get("current") else "stale or incomplete"
+    return f"returned version {_braced(version)}, which is {age}"
 
 
 def _outcome(result: GetResult) -> str:
     if not result.found:
         if is_tombstone(result):
-            return "the key was deleted: what they hold is a tombstone, which covers all before it."
-        return "none of them holds anything of the key: it was never stored, or is long deleted."
+            return "The key was deleted: a tombstone supersedes all earlier versions."
+        return "No responding node has the key: it was never written, or was deleted long ago."
     if len(result.siblings) == 1:
-        return "one version covers all others, and is the answer."
-    return f"{len(result.siblings)} versions know nothing of each other: all are the answer."
+        return "One version supersedes all others, so the read returns that version."
+    return (
+        f"The {len(result.siblings)} versions are concurrent, so the read returns them as siblings."
+    )

@@ -23,38 +23,42 @@ from kvctl.cli.options import (
 from kvctl.output.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError, TooLargeError
 
-_HINT_NO_VALUE = "kvctl put KEY VALUE, or kvctl put KEY - to read it from a file or a pipe."
+_HINT_NO_VALUE = "use `kvctl put KEY VALUE`, or `kvctl put KEY -` to read from a file or pipe"
 
 
 @command("put", goes_on=True)
 def put(
     run: Invocation,
     key: Key,
-    value: Annotated[bytes | None, "VALUE", "The value; - reads it from standard input."] = None,
+    value: Annotated[
+        bytes | None, "VALUE", "Value to store, or - to read it from standard input."
+    ] = None,
     *,
     w: WriteQuorum = None,
     mode: RequestMode = None,
     context: Context = None,
-    blind: Annotated[bool, "Supersede nothing: what is there stays as siblings."] = False,
+    blind: Annotated[
+        bool, "Write without a causal context, keeping existing versions as siblings."
+    ] = False,
     via: Via = None,
     at: At,
     trace: Trace = None,
 ) -> None:
     """Store a value under a key.
 
-    Without --context and --blind it overwrites what a read quorum holds at the moment. A value that
-    begins with a dash goes after --, as in kvctl put KEY -- -5.
+    Unless you pass --context or --blind, the write overwrites the versions that a read quorum
+    currently holds. Put -- before a value that starts with a dash: `kvctl put KEY -- -5`.
 
     Examples:
       kvctl put user:1 alice
       kvctl put photo - < photo.jpg
       kvctl put user:1 bob -w 3 -o json
-      kvctl put user:1 bob --level each      a quorum in every data center
+      kvctl put user:1 bob --level each      require a quorum in every data center
       kvctl put user:1 carol --context "$(kvctl get user:1 -o json | jq -r .context)"
     """
     refuse_together(blind=blind, context=context)
     if value is None:
-        raise InvalidRequestError("there is no value.", hint=_HINT_NO_VALUE)
+        raise InvalidRequestError("missing argument VALUE", hint=_HINT_NO_VALUE)
     if value == b"-":
         value = _read_stdin(run)
     with run.connect(at, w=w) as client, traced(run, client, trace):
@@ -65,13 +69,13 @@ def put(
 def _read_stdin(run: Invocation) -> bytes:
     """The value on standard input. Raises `TooLargeError`, without reading what is over the limit,
     and `OSError`."""
-    stream = open_stdin("there is no value.", _HINT_NO_VALUE)
+    stream = open_stdin("cannot read the value: standard input is a terminal", _HINT_NO_VALUE)
     limit = run.open_cluster()[1].limits.value_bytes_max
     value = stream.read(limit + 1)
     if len(value) > limit:
         raise TooLargeError(
-            f"the value has more than {limit} bytes, which is the limit.",
-            hint="limits.value_bytes_max in the cluster's configuration sets it.",
+            f"value is too large: the limit is {limit} bytes",
+            hint="use a smaller value, or raise limits.value_bytes_max in the configuration",
         )
     return value
 
@@ -89,9 +93,9 @@ def delete(
 ) -> None:
     """Delete a key.
 
-    A delete is a write of its own: it takes a quorum, and one that is concurrent with a put leaves
-    a conflict between the two. To delete what is not there is no error. For nodes there is kvctl
-    node rm.
+    A delete is a write, so it needs a write quorum, and a delete that is concurrent with a put
+    creates a conflict. Deleting a key that does not exist is not an error. To remove a node from
+    the cluster, use `kvctl node rm NODE`.
 
     Examples:
       kvctl del user:1
@@ -105,11 +109,11 @@ def delete(
     if run.out.is_json:
         run.out.json_line({**result.to_json(), "found": False})
     else:
-        run.out.told(f"there was nothing to delete: {result.text} is not stored.")
+        run.out.told(f"key '{result.text}' not found; nothing to delete")
         if hint := hint_for_pattern(result.text):
             run.out.told(f"hint: {hint}")
     if result.text in run.open_cluster()[1].names:  # `kvctl rm n5` was meant for the node
         run.out.warn(
-            f"{result.text} is a node, and no key.",
-            hint=f"kvctl node rm {result.text} removes it.",
+            f"{result.text} is a node, but this command only deletes keys",
+            hint=f"run `kvctl node rm {result.text}` to remove the node",
         )

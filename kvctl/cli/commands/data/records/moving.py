@@ -19,6 +19,7 @@ from kvctl.experiments.check.targets.target import Asked
 from kvctl.output.documents.data import DefinitionDocument
 from kvctl.output.terminal.output import Table, one_line
 from kvctl.output.text.command_lines import kvctl_command
+from kvctl.output.text.counts import counted
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
@@ -53,14 +54,14 @@ def define(run: Invocation, client: Client, *, dry_run: bool) -> None:
     rows = [(statement,) for statement in statements]
     run.out.result(DefinitionDocument(definition=statements), Table(("DEFINITION",), rows))
     if not statements:
-        run.out.note("nothing has to be made there.")
+        run.out.note("the target store needs no schema changes")
 
 
 class Mover(Loader):
     """Loads records into another store, and compares."""
 
     silent = (IndeterminateError, UnavailableError)  # also a connection that is refused
-    silent_hint = "see whether that store runs, and has room."
+    silent_hint = "check that the target store is running and has free space"
 
     def __init__(self, on_refusal: OnRefusal, *, in_flight: int, merge: str | None) -> None:
         """`merge`: a shell command that makes one value of siblings."""
@@ -82,13 +83,15 @@ class Mover(Loader):
         sent = self._sent
         if not (sent.equal or self.differing):
             return super().summary()  # nothing was read back
-        told = [f"{super().summary()} read back: {sent.equal} keys are there as sent"]
+        told = [super().summary(), f"verified {counted(sent.equal, 'key')} in the target store"]
         if sent.differ:
             named = ", ".join(map(one_line, map(bytes_of, sent.differing)))
-            told.append(f"{sent.differ} are not: {named}{', ...' * (sent.differ > NAMED_MAX)}")
+            told.append(
+                f"{sent.differ:,} did not match: {named}{', ...' * (sent.differ > NAMED_MAX)}"
+            )
         if sent.unread:
-            told.append(f"{sent.unread} could not be read")
-        return "; ".join(told) + "."
+            told.append(f"{sent.unread:,} could not be read back")
+        return "; ".join(told)
 
     def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
         try:
@@ -108,8 +111,9 @@ class Mover(Loader):
         """The value in place of siblings."""
         if self._merge is None:
             raise InvalidRequestError(
-                f"it has {len(record.versions)} siblings, and that store keeps one value.",
-                hint=f"{kvctl_command('resolve', record.key)} settles them; --merge names a rule.",
+                f"the record has {len(record.versions)} siblings, but the target store holds only "
+                "one value per key",
+                hint=f"run `{kvctl_command('resolve', record.key)}` first, or pass --merge",
             )
         values = ((value is None, *encode_value(value)) for value in record.versions)
         documents = ({"value": text, "enc": enc, "deleted": gone} for gone, text, enc in values)

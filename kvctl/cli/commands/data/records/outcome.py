@@ -38,7 +38,7 @@ class Outcome:
         try:
             yield
         except KeyboardInterrupt:
-            self._out.note("interrupted.")
+            self._out.note("interrupted")
             self._sum_up(loader)
             raise
         except StoreError:
@@ -54,7 +54,7 @@ class Outcome:
             self._out.note(f"hint: {hint}")
         self._out.note(loader.summary())
         for name in sorted(loader.ignored):
-            self._out.warn(f"the field {name!r} of some records is not known, and was left out.")
+            self._out.warn(f"ignored unknown field {name!r} in some records")
 
 
 def exit_code(loader: Loader) -> ExitCode:
