@@ -110,7 +110,7 @@ def refuse_identity(name: str, file: ClusterConfig) -> None:
     name of another one."""
     if file.name not in ("", name):
         raise ContradictionError(
-            f"the configuration file is for cluster {file.name!r}, not {name!r}",
+            f"the configuration file has name {file.name!r}, but the cluster is {name!r}",
             hint=_NAME,
         )
     for field in _GIVEN_BY_KVCTL:

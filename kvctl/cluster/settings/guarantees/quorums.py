@@ -224,7 +224,7 @@ def _available(what: str, n: int, needed: int, mode: str, letter: str) -> Guaran
         text = f"{what.capitalize()} {need} every replica of a key (N-{letter} = 0)."
     down = "If more are down" if spare else "If a replica is down"
     if mode == "strict":
-        text += f" {down}, {what} of that key fail."
+        text += f" {down}, {what} for that key fail."
     elif what == "writes":
         text += (
             f" {down}, fallback nodes accept the write and store a hint, so writes succeed as long "
