@@ -151,8 +151,8 @@ def test_a_reserve_that_the_disk_does_not_have_refuses_writes_definitely() -> No
         with pytest.raises(OverloadedError):
             client.put("k", "v")
         assert not client.get("k").found
-        assert "refuses writes" in cluster.status().node("n1").reason
-        assert "n1 takes no writes: its disk is full" in cluster.up().warnings[0]
+        assert "rejecting writes" in cluster.status().node("n1").reason
+        assert "n1 is rejecting writes" in cluster.up().warnings[0]
         findings = {one.kind: one.subject for one in Home(cluster.home).doctor()}
         assert findings["no_writes"] == "n1"
 
@@ -173,9 +173,9 @@ def test_closed_standard_streams_are_refused_rather_than_mistaken_for_empty_ones
         check=False,
     )
     assert shell.stdout.split() == [b"2", b"74"]
-    assert b"error: standard input is closed." in shell.stderr
+    assert b"error: standard input is closed" in shell.stderr
     assert shell.stderr.count(b"error: ") == 2
-    assert b"itself failed" not in shell.stderr
+    assert b"internal error" not in shell.stderr
     assert not two_nodes.client().get("nothing").found
 
 
@@ -193,7 +193,7 @@ def test_ctrl_c_ends_a_load_with_130_and_says_how_far_it_came(
     load.send_signal(signal.SIGINT)
     _, errors = load.communicate(timeout=NO_LINGER_S)
     assert load.returncode == 130
-    assert "line 2 (too long): the value has 2097152 bytes" in errors
-    assert "interrupted." in errors
+    assert "line 2 (too long): value is too large: 2097152 bytes" in errors
+    assert "interrupted\n" in errors
     assert " loaded in " in errors
-    assert "1 refused" in errors
+    assert "1 rejected" in errors

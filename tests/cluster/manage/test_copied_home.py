@@ -39,7 +39,7 @@ def test_a_copied_home_is_a_cluster_of_its_own(homes: tuple[Home, Home]) -> None
     with pytest.raises(CopiedClusterError, match="copied from"):
         open_cluster("shop", copy.path)
     [announcement] = copy.up()
-    assert "new keys and ports" in announcement
+    assert "new encryption keys and ports" in announcement
     copy.shop.kill("n2")  # the other has all that was copied
     with copy.connect() as client:
         assert [client.get(key, r=1).value for key in KEYS] == [b"first"] * len(KEYS)

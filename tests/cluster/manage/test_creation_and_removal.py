@@ -68,7 +68,7 @@ def test_a_cluster_stops_and_removes_itself_when_its_time_is_over(
     shop: Cluster, eventually: Eventually
 ) -> None:
     report = shop.up(UpOptions(nodes=1, ephemeral=True, ttl_s=0.2))
-    assert "N=1, R=1, W=1" in report.announcements[0]
+    assert "N=1 R=1 W=1" in report.announcements[0]
     directory = shop.directory
     eventually(lambda: not directory.path.exists())
     eventually(lambda: process_count(directory.path) == 0)
@@ -119,7 +119,7 @@ def test_a_port_that_kvctl_chose_and_that_was_taken_meanwhile_is_given_up(
     with socket.create_server(("127.0.0.1", taken)):
         [announcement] = shop.up().announcements
         assert f"port {taken}" in announcement
-        assert "other ports now" in announcement
+        assert "assigned new ports" in announcement
         with shop.client() as client:
             assert client.get("k").value == b"v"
 

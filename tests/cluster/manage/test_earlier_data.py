@@ -34,7 +34,9 @@ def test_a_store_killed_under_a_partition_opens_whole(home: Path) -> None:
     cluster = Cluster(name="shop", home=home, caller=Caller(notify=told.append))
     report = cluster.up()
     # On a slow machine notes of its progress stand before the last.
-    assert told[-1] == (f"brought the data of n1, n2, n3, n4 from format 4 to {FORMAT_VERSION}.")
+    assert told[-1] == (
+        f"upgraded the data on n1, n2, n3, n4 from storage format 4 to {FORMAT_VERSION}"
+    )
     notes = list(told)
     assert (report.config.quorum.r, report.config.quorum.w) == (1, 2)
     assert [(fault.id, fault.kind) for fault in cluster.faults()] == [
@@ -59,6 +61,6 @@ def test_too_little_room_is_told_before_anything_changes(
     before = {path: path.read_bytes() for path in home.rglob("*") if path.is_file()}
     usage = shutil.disk_usage(home)._replace(free=1_000_000)
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
-    with pytest.raises(HomeError, match=r"takes \d MB of disk space: \d MB are missing"):
+    with pytest.raises(HomeError, match=r"\d MB required, \d MB short"):
         command(Cluster(name="shop", home=home))
     assert {path: path.read_bytes() for path in home.rglob("*") if path.is_file()} == before

@@ -55,7 +55,7 @@ def test_up_again_changes_nothing_and_a_contradiction_is_refused(three_nodes: Cl
     before = three_nodes.running_pids()
     report = three_nodes.up(UpOptions(nodes=3, r=2))
     assert (report.created, report.started) == (False, ())
-    with pytest.raises(ContradictionError, match="-n 4"):
+    with pytest.raises(ContradictionError, match="already has 3 nodes, not 4"):
         three_nodes.up(UpOptions(nodes=4))
     assert three_nodes.running_pids() == before
 
@@ -66,12 +66,12 @@ def test_a_changed_file_counts_from_the_next_start_and_is_refused_before(
     config = three_nodes.config
     repair = msgspec.structs.replace(config.repair, compare_interval_ms=12_345)
     changed = UpOptions(config=msgspec.structs.replace(config, repair=repair))
-    with pytest.raises(ContradictionError, match=r"repair\.compare_interval_ms 12345"):
+    with pytest.raises(ContradictionError, match=r"repair\.compare_interval_ms to 12345"):
         three_nodes.up(changed)
     assert three_nodes.config == config
     three_nodes.stop()
     report = three_nodes.up(changed)
-    assert "repair.compare_interval_ms is 12345" in report.announcements[0]
+    assert "repair.compare_interval_ms changed from 60000 to 12345" in report.announcements[0]
     assert three_nodes.config.repair == repair
     assert three_nodes.up(changed).announcements == ()
 
@@ -256,7 +256,7 @@ def test_a_cluster_is_not_ready_while_one_of_its_nodes_cannot_answer(three_nodes
     # ... and no node is ready before it could be.
     three_nodes.kill("n3")
     hurried = Cluster(name=three_nodes.name, home=three_nodes.home, timeout_s=0.0)
-    with pytest.raises(WaitTimeoutError, match="n3 does not answer"):
+    with pytest.raises(WaitTimeoutError, match="n3 is not responding"):
         hurried.start("n3")
     three_nodes.up()
     assert three_nodes.status().healthy

@@ -65,7 +65,7 @@ def test_a_write_into_a_removed_directory_is_not_acknowledged_and_its_node_start
         with pytest.raises(NOT_ACKNOWLEDGED):
             client.put("after", "v", via="n1", w=1, blind=True, timeout_s=1.0)
         eventually(lambda: states() == ["dead", "up"])
-        assert "its directory was removed" in two_nodes.status().node("n1").reason
+        assert "data directory is missing" in two_nodes.status().node("n1").reason
         two_nodes.start("n1")
         assert states() == ["up"] * 2
         assert client.get("before", via="n1", r=1).value == b"v"

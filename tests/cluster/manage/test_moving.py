@@ -77,7 +77,7 @@ def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() 
         cluster.client().put("k", "v", w=3)
         cluster.wipe("n1", "n2")
         cluster.wait("converged")
-        with pytest.raises(UnavailableError, match="too many disks are new"):
+        with pytest.raises(UnavailableError, match="too many nodes have replaced disks"):
             cluster.members.plan(leaving(cluster.config, ["n3"]))
         assert cluster.members.changes().epoch == 1
         cluster.remove_node("n3")

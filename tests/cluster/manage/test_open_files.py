@@ -71,7 +71,7 @@ def test_up_under_a_low_limit_makes_and_starts_nothing(tmp_path: Path) -> None:
     done = kvctl(tmp_path, 60, "up", "-n", "5")
     assert done.returncode == 5
     assert "error: each of the 5 nodes needs up to" in done.stderr
-    assert "allows 60" in done.stderr
+    assert "limit is 60" in done.stderr
     assert not (tmp_path / "clusters" / "few").exists()
 
 

@@ -34,10 +34,10 @@ def test_nodes_of_another_version_are_named_until_they_are_restarted(
     assert [node.state for node in two_nodes.status().nodes] == ["up"] * 2
     assert [node.reason for node in two_nodes.status().nodes] == [
         "",
-        f"it still runs kvctl {EARLIER}; kvctl restart --all ends that",
+        f"still running kvctl {EARLIER}; run `kvctl restart --all` to switch versions",
     ]
     (warning,) = two_nodes.up().warnings
-    assert warning.startswith(f"n2 still runs kvctl {EARLIER}; kvctl restart --all")
+    assert warning.startswith(f"n2 still runs kvctl {EARLIER}; run `kvctl restart --all")
     findings = {one.kind: one.fixable for one in Home(two_nodes.home).doctor()}
     assert findings["other_version"] is False
     two_nodes.restart("n2")
@@ -63,7 +63,7 @@ def test_beside_nodes_of_another_protocol_none_is_started_alone(
 ) -> None:
     restart_with(Release(EARLIER, "1"), two_nodes, monkeypatch)
     before = two_nodes.running_pids()
-    refused = f"still runs? kvctl {EARLIER}, and {VERSION} cannot talk to them"
+    refused = f"still runs? kvctl {EARLIER}, whose protocol is incompatible with {VERSION}"
     for change in (two_nodes.restart, two_nodes.wipe):
         with pytest.raises(ClusterUnreachableError, match=refused):
             change("n1")

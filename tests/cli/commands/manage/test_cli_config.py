@@ -73,7 +73,7 @@ def test_explain_needs_no_cluster_and_names_what_holds(kvctl: Command) -> None:
     assert (document["read_failures_tolerated"], document["write_failures_tolerated"]) == (2, 2)
     holds = {each["name"]: each["holds"] for each in document["guarantees"]}
     assert holds["read_your_writes"] is False
-    assert "R+W = 2 is not more than N = 3" in kvctl("config", "explain", "r=1", "w=1").text
+    assert "R+W = 2 <= N = 3" in kvctl("config", "explain", "r=1", "w=1").text
 
 
 def test_explain_takes_what_is_not_said_from_the_cluster(kvctl: Command) -> None:
@@ -88,29 +88,29 @@ def test_explain_says_at_which_level_the_guarantees_hold(kvctl: Command) -> None
     first, *others = kvctl("config", "explain").text.splitlines()
     assert first.endswith("; at --level quorum:")
     local = others[others.index("--level local") + 1]
-    assert "2 of 3 in a, 2 of 2 in b" in local and "on those disks only" in local
+    assert "2 of 3 in a, 2 of 2 in b" in local and "only in that data center" in local
     assert "--level" not in kvctl("config", "explain", "n=3").text
 
 
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (("set", "n=5"), "N of the cluster shop is 3"),
+        (("set", "n=5"), "cannot change the replication factor (N) of cluster 'shop' from 3 to 5"),
         (
             ("set", "timing.suspect_after_ms=3s"),
-            "timing.suspect_after_ms must be a whole number of",
+            "timing.suspect_after_ms must be an integer (milliseconds)",
         ),
-        (("set", "partitions=8"), "there is no setting 'partitions'."),
-        (("get", "timing.gosip_interval_ms"), "there is no setting 'timing.gosip_interval_ms'."),
-        (("explain", "quorum.r=4"), "R must be between 1 and N=3, not 4."),
-        (("explain", "x=1"), "there is no setting 'x'."),
-        (("explain", "r"), "r has no value."),
-        (("explain", "r=two"), "r must be a whole number, not 'two'."),
-        (("explain", "r=1", "r=2"), "r is given two values."),
-        (("explain", "n=0"), "N must be at least 1, not 0."),
-        (("explain", "mode=lax"), "mode must be strict or sloppy, not 'lax'."),
-        (("explain", "durability=ram"), "durability must be os or fsync, not 'ram'."),
-        (("set", "durability=os"), "there is no setting 'durability'."),
+        (("set", "partitions=8"), "unknown setting 'partitions'"),
+        (("get", "timing.gosip_interval_ms"), "unknown setting 'timing.gosip_interval_ms'"),
+        (("explain", "quorum.r=4"), "R must be between 1 and N=3, not 4"),
+        (("explain", "x=1"), "unknown setting 'x'"),
+        (("explain", "r"), "missing value for setting 'r'"),
+        (("explain", "r=two"), "r must be an integer, not 'two'"),
+        (("explain", "r=1", "r=2"), "conflicting values for setting 'r'"),
+        (("explain", "n=0"), "N must be at least 1, not 0"),
+        (("explain", "mode=lax"), "mode must be strict or sloppy, not 'lax'"),
+        (("explain", "durability=ram"), "durability must be os or fsync, not 'ram'"),
+        (("set", "durability=os"), "unknown setting 'durability'"),
     ],
 )
 def test_settings_that_make_no_sense_are_refused(
@@ -154,7 +154,10 @@ def test_set_passes_r_w_and_mode_on_and_reports_who_confirmed(
     assert outcome.code == 1, "one node did not confirm"
     assert outcome.document["quorum"] == {"n": 3, "r": 1, "w": 3, "mode": "strict"}
     assert "n3 did not confirm" in outcome.stderr
-    assert "earlier ones are covered once the copies agree: kvctl wait converged" in outcome.stderr
+    assert (
+        "reads can miss earlier writes until the replicas converge" in outcome.stderr
+        and "`kvctl wait converged`" in outcome.stderr
+    )
 
 
 @pytest.mark.parametrize(
@@ -197,7 +200,7 @@ def test_what_nodes_read_at_their_start_is_written_down_if_all_else_is_right(
 def test_what_no_node_reads_is_in_use_at_once(kvctl: Command) -> None:
     make_cluster()
     done = kvctl("config", "set", "autoscale.max=9")
-    assert "autoscale.max is 9 now, not 8." in done.stderr
+    assert "autoscale.max changed from 8 to 9\n" in done.stderr
     assert "restart" not in done.stderr
 
 
@@ -223,15 +226,15 @@ def test_an_editor_changes_settings_in_whatever_way_it_saves(
     editor.write_bytes(end.join(lines).encode(encoding))
     assert kvctl("config", "edit").code == 0
     assert kvctl("config", "get", "repair.keys_per_s", "r").text == "99\n2\n"
-    assert "nothing was changed" in kvctl("config", "edit").stderr
+    assert "no settings were changed" in kvctl("config", "edit").stderr
     assert not [*editor.parent.glob("kvctl-*")]
 
 
 @pytest.mark.parametrize(
     ("content", "code", "told"),
     [
-        (b"colour = red", 2, "there is no setting 'colour'"),
-        ("# Größen".encode("latin-1"), 74, "no text: it is not UTF-8"),
+        (b"colour = red", 2, "unknown setting 'colour'"),
+        ("# Größen".encode("latin-1"), 74, "cannot read the edited settings: invalid UTF-8"),
     ],
 )
 def test_what_an_editor_wrote_and_was_refused_is_kept(

@@ -41,7 +41,7 @@ def test_what_a_silent_node_lacks_is_unknown(
 ) -> None:
     answers["n1"] = answer("n1", phase="pending", pending=True)
     del answers["n3"]
-    assert "n3\t-\tit does not answer\n" in kvctl("node", "changes").text
+    assert "n3\t-\tnot responding\n" in kvctl("node", "changes").text
     document = kvctl("node", "changes", "-o", "json").document
     assert {"node": "n3", "keys_left": None, "bytes_left": None} in document["nodes"]
 
@@ -56,12 +56,12 @@ def test_a_pipe_gets_the_rows_and_stderr_the_rest(
     monkeypatch.setattr(f"{members}.cancel", lambda *_, **__: None)
     planned = kvctl("node", "add", "--plan")
     assert planned.text == "n1\t50.0%\t25.0%\n"
-    assert "9 replicas move, about 300 keys." in planned.stderr
+    assert "9 virtual nodes to move (about 300 keys)" in planned.stderr
     assert "--commit 7-ab" in planned.stderr
     assert "--commit 7-ab" in kvctl("node", "add", "--plan", "-o", "table").stderr
     assert not kvctl("node", "add", "--plan", "-o", "json").stderr
     cancelled = kvctl("node", "cancel")
-    assert (cancelled.text, cancelled.stderr) == ("", "the members are as before.\n")
+    assert (cancelled.text, cancelled.stderr) == ("", "rolled back the membership change\n")
 
 
 PLAN = PlanAnswer(version="1-a", epoch=1, moves=4, keys=9, bytes=0, shares={}, quorum=(2, 2, 2))
@@ -90,8 +90,8 @@ def test_quiet_leaves_out_what_moves_at_a_terminal_unless_that_was_asked_for(
 ) -> None:
     monkeypatch.setattr(Members, "cost", lambda *_: None)
     change = ("node", "set", "n1", "--capacity", "2")
-    assert "4 replicas move" in kvctl(*change, terminal=True).text
-    assert "4 replicas move" in kvctl(*change, "--plan", "-q", terminal=True).text
+    assert "4 virtual nodes to move" in kvctl(*change, terminal=True).text
+    assert "4 virtual nodes to move" in kvctl(*change, "--plan", "-q", terminal=True).text
     quiet = kvctl(*change, "-q", terminal=True)
     assert quiet.text + quiet.stderr == ""
 
@@ -100,8 +100,8 @@ def test_a_plan_tells_what_is_lost_and_that_n_follows_the_number_of_nodes(
     begun: list[str | None], kvctl: Command
 ) -> None:
     plain = kvctl(*GIVE_UP, "--plan")
-    assert "no copy is left of 4 of 16 partitions, with about 70 keys." in plain.stderr
-    assert "N=2, R=2, W=2 from now on." in plain.stderr
+    assert "4 of 16 token ranges (about 70 keys) would lose all of their replicas" in plain.stderr
+    assert "after this change: N=2 R=2 W=2" in plain.stderr
     document = kvctl(*GIVE_UP, "--plan", "-o", "json").document
     assert (document["partitions_lost"], document["keys_lost"]) == (4, 70)
     assert document["quorum"] == {"n": 2, "r": 2, "w": 2, "mode": "sloppy"}
@@ -115,7 +115,7 @@ def test_a_script_gives_up_the_last_copies_only_by_force_and_is_warned(
     assert begun == []
     forced = kvctl(*GIVE_UP, "--force", stdin=b"")
     assert (forced.code, begun) == (0, [None])
-    assert "warning: no copy is left of 4 of 16 partitions" in forced.stderr
+    assert "warning: 4 of 16 token ranges" in forced.stderr
 
 
 def test_a_person_is_asked_before_the_last_copies_are_given_up(
@@ -135,14 +135,14 @@ def test_a_node_that_runs_is_given_up_only_by_force(
     monkeypatch.setattr(Members, "cost", lambda *_: Cost(running=("n1",)))
     refused = kvctl(*GIVE_UP)
     assert refused.code == 2
-    assert "n1 is running; without --lost its data moves first." in refused.stderr
+    assert "n1 is still running; without --lost, its data would be streamed" in refused.stderr
     replace = ("node", "replace", "n1", "--lost")
     assert kvctl(*replace).code == 2
     assert begun == []
     assert kvctl(*GIVE_UP, "--force").code == 0
     replaced = kvctl(*replace, "--force")
     assert replaced.code == 0
-    assert "n6 takes the place of n1." in replaced.stderr
+    assert "replacing n1 with n6" in replaced.stderr
 
 
 def test_who_interrupts_a_change_hears_that_it_goes_on_and_how_to_take_it_back(
@@ -151,8 +151,11 @@ def test_who_interrupts_a_change_hears_that_it_goes_on_and_how_to_take_it_back(
     monkeypatch.setattr(Members, "follow", Mock(side_effect=KeyboardInterrupt))
     outcome = kvctl("node", "add")
     assert outcome.code == 130
-    assert "interrupted; the change goes on. kvctl node changes --watch" in outcome.stderr
-    assert "kvctl node cancel takes it back" in outcome.stderr
+    assert (
+        "interrupted; the membership change continues" in outcome.stderr
+        and "`kvctl node changes --watch`" in outcome.stderr
+    )
+    assert "`kvctl node cancel` to roll it back" in outcome.stderr
 
 
 def test_what_a_killed_command_left_is_tidied_up_before_its_name_is_refused(

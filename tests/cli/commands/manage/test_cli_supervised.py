@@ -87,9 +87,9 @@ def test_up_without_options_leaves_everything_as_it_is(
     outcome = kvctl("up")
     assert asked.call_args.args == (UpOptions(),)
     assert outcome.stdout == b""
-    assert outcome.stderr == "cluster default: 1 node, all of them ran already.\n"
+    assert outcome.stderr == "cluster 'default' is already running (1 node)\n"
     supervised("up", msgspec.structs.replace(report, ends_in_s=89.6))  # by an earlier --ttl
-    assert "it stops by itself in 1m30s." in kvctl("up").stderr
+    assert "will stop automatically in 1m30s" in kvctl("up").stderr
 
 
 def test_up_in_the_foreground_ends_with_130_when_interrupted(
@@ -100,7 +100,7 @@ def test_up_in_the_foreground_ends_with_130_when_interrupted(
     down = supervised("down", None)
     outcome = kvctl("up", "--fg")
     assert outcome.code == 130
-    assert "Ctrl-C stops the cluster." in outcome.stderr
+    assert "press Ctrl-C to stop the cluster" in outcome.stderr
     down.assert_called_once_with()
 
 
@@ -111,7 +111,7 @@ def test_down_reports_what_it_did(supervised: Supervised, kvctl: Command) -> Non
     asked.assert_called_once_with(purge=True, grace_s=10.0)
     told = {"cluster": "shop", "stopped": ["n1"], "killed": ["n2"], "purged": True}
     assert outcome.document == told
-    assert "had to be killed: n2" in outcome.stderr
+    assert "warning: killed n2" in outcome.stderr
 
 
 @pytest.mark.parametrize(
@@ -135,6 +135,43 @@ def test_commands_on_nodes_ask_the_cluster_for_just_that(
     asked = supervised(method, ("n1",))
     assert kvctl(*line.split(), "-c", "shop")[:2] == (0, b"n1\n")
     asked.assert_called_once_with(*nodes.split(), **options)
+
+
+@pytest.mark.parametrize(
+    ("name", "verb"),
+    [
+        ("start", "started"),
+        ("stop", "stopped"),
+        ("restart", "restarted"),
+        ("kill", "killed"),
+        ("pause", "paused"),
+        ("resume", "resumed"),
+        ("wipe", "wiped"),
+    ],
+)
+def test_node_commands_print_a_sentence_on_a_terminal_and_names_in_a_pipe(
+    name: str, verb: str, supervised: Supervised, kvctl: Command
+) -> None:
+    supervised(name, ("n1", "n2"))
+    assert kvctl(name, "n1,n2", terminal=True).text == f"{verb} n1, n2\n"
+    assert kvctl(name, "n1,n2", "-q", terminal=True) == (0, b"", "")
+    assert kvctl(name, "n1,n2").text == "n1\nn2\n"
+    assert kvctl(name, "n1,n2", "-o", "plain", terminal=True).text == "n1\nn2\n"
+    assert kvctl(name, "n1,n2", "-o", "json", terminal=True).document == {verb: ["n1", "n2"]}
+    supervised(name, ())
+    unchanged = kvctl(name, "n1", terminal=True)
+    assert unchanged.text == "" and "nothing to do" in unchanged.stderr
+
+
+@pytest.mark.parametrize(
+    ("name", "undo"), [("kill", "restart"), ("stop", "restart"), ("pause", "resume")]
+)
+def test_a_timed_node_command_says_when_it_is_undone(
+    name: str, undo: str, supervised: Supervised, kvctl: Command
+) -> None:
+    supervised(name, ("n1",))
+    outcome = kvctl(name, "n1", "--for", "10s", terminal=True)
+    assert outcome.stderr == f"n1 will {undo} automatically in 10s\n"
 
 
 def test_status_has_the_promised_fields_and_the_exit_code_of_health(
@@ -168,15 +205,15 @@ def test_status_and_doctor_name_faults_in_force_and_what_should_run_beside_the_n
     directory.save(msgspec.structs.replace(config, autoscale=autoscale))
     checked = kvctl("status", "--check")
     assert checked.code == 0
-    assert "a fault is in force: f1 (cut: n1<>n2 " in checked.stderr
-    assert "autoscaling is on, and its process is dead" in checked.stderr
+    assert "active fault: f1 (cut: n1<>n2 " in checked.stderr
+    assert "the autoscaler has died" in checked.stderr
     document = kvctl("status", "-o", "json").document
     assert (document["faults"], document["missing"]) == (["f1"], ["autoscale"])
     supervised("doctor", [])
     examined = kvctl("doctor")
     assert examined.code == 0
-    assert examined.stderr.startswith("shop: a fault is in force: f1 ")
-    assert "kvctl -c shop heal lifts it." in examined.stderr
+    assert examined.stderr.startswith("shop: active fault: f1 ")
+    assert "`kvctl -c shop heal`" in examined.stderr
 
 
 def test_a_node_that_does_not_run_is_said_not_to(
@@ -186,20 +223,20 @@ def test_a_node_that_does_not_run_is_said_not_to(
     supervised("running_pids", {"n2": 7})
     outcome = kvctl("get", "k", "--via", "n1")
     assert outcome.code == 5
-    assert outcome.stderr == "error: n1 does not run.\nhint: kvctl start n1 starts it.\n"
+    assert outcome.stderr == "error: n1 is not running\nhint: run `kvctl start n1` to start it\n"
     supervised("running_pids", {"n1": 7})
     assert "it refused" in kvctl("get", "k", "--via", "n1").stderr
 
 
 def test_autoscaling_is_told_in_sentences_and_a_pipe_gets_the_fields(kvctl: Command) -> None:
     off = kvctl("autoscale", "status", terminal=True).text
-    assert off == "autoscaling is off; kvctl autoscale on switches it on.\n"
+    assert off == "autoscaling is off; run `kvctl autoscale on` to enable it\n"
     directory, config = open_cluster()
     autoscale = msgspec.structs.replace(config.autoscale, enabled=True, min=3, max=8)
     directory.save(msgspec.structs.replace(config, autoscale=autoscale))
-    write_state(directory, AutoscaleState(at_ms=1, why="the load is 90%", blocked=("n2 is away",)))
+    write_state(directory, AutoscaleState(at_ms=1, why="load is 90%", blocked=("n2 is down",)))
     told = kvctl("autoscale", "status", terminal=True).text
-    for part in ("keeps 3 to 8 servers", "process is dead", "the load is 90%.", "n2 is away."):
+    for part in ("3 to 8 nodes", "process is not running", "load is 90%", "blocked: n2 is down"):
         assert part in told
     assert "enabled\tTrue\n" in kvctl("autoscale", "status").text
 
@@ -253,7 +290,7 @@ def test_a_rolling_restart_waits_for_convergence_around_each_node(
     outcome = kvctl("restart", "n1", "n2", "--rolling", "-o", "json")
     assert outcome.document == {"restarted": ["n1", "n2"]}
     assert done == ["converged", ("n1",), "converged", ("n2",), "converged"]
-    assert "n1 is back." in outcome.stderr
+    assert "n1 is back up" in outcome.stderr
     assert kvctl("restart", "n1", "n9", "--rolling").code == 2
     assert len(done) == 5  # nothing was stopped for a name that nobody has
 
@@ -266,7 +303,7 @@ def test_an_interrupted_start_says_what_runs(supervised: Supervised, kvctl: Comm
     outcome = kvctl("up", "-c", "shop")
     assert outcome.code == 130
     assert outcome.stderr.startswith(
-        "interrupted: n1 runs, n2, n3, n4, n5 do not run. kvctl -c shop up starts"
+        "interrupted: n1 is running; n2, n3, n4, n5 are not running\nhint: run `kvctl -c shop up`"
     )
     supervised("stopping", {"n1"})
-    assert "n1 is stopping, n2" in kvctl("restart", "n1", "-c", "shop").stderr
+    assert "n1 is stopping; n2" in kvctl("restart", "n1", "-c", "shop").stderr

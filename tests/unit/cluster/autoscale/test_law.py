@@ -145,7 +145,7 @@ def test_a_removal_that_stood_makes_the_next_one_quick_again() -> None:
     restless, rare = square_wave(720), square_wave(9000, 0.2)
     world = World(lambda at_s: (restless if at_s < 9000 else rare)(at_s))
     world.run(11200)
-    assert "needed again soon" in world.decisions[-1].blocked[0]
+    assert "added soon after the last removal" in world.decisions[-1].blocked[0]
     world.run(24800)
     removed_s = [
         at_s
@@ -191,12 +191,12 @@ def test_the_bounds_hold_and_only_what_was_added_goes() -> None:
     full = World(lambda _: 50.0)
     full.run(3600)
     assert full.changes == [(OUT, 4), (OUT, 5)]
-    assert "the most allowed" in full.decisions[-1].blocked[0]
+    assert "maximum size" in full.decisions[-1].blocked[0]
     idle = World(lambda _: 0.01)
     idle.names = ["a", "b", "c", "d"]
     idle.run(3600)
     assert idle.changes == []
-    assert "removes no other" in idle.decisions[-1].blocked[0]
+    assert "only removes nodes that it added" in idle.decisions[-1].blocked[0]
 
 
 def test_a_server_goes_after_five_quiet_minutes_and_not_before() -> None:
@@ -214,7 +214,7 @@ def test_a_large_server_stays_if_the_others_could_not_do_its_work() -> None:
     servers = tuple(ServerLoad(name, size, 350 * size) for name, size in sizes.items())
     looks = [law.decide(Sample(5.0 * number, servers, "n4")) for number in range(100)]
     assert {one.action for one in looks} == {STAY}
-    assert looks[-1].blocked == ("without n4 the load would be too high; 93%",)
+    assert looks[-1].blocked == ("removing n4 would raise the load too much (to 93%)",)
 
 
 def test_the_scarcest_thing_decides_and_large_servers_count_more() -> None:
@@ -232,7 +232,7 @@ def test_the_scarcest_thing_decides_and_large_servers_count_more() -> None:
         ({"min": 0}, "at least 1"),
         ({"min": 5, "max": 4}, "min"),
         ({"low": 90}, "low"),
-        ({"min": 1, "high": 80, "low": 40}, "both ways"),
+        ({"min": 1, "high": 80, "low": 40}, "could flap"),
         ({"ops_per_s": 0}, "ops_per_s"),
     ],
 )

@@ -50,8 +50,8 @@ def test_counters_become_rates() -> None:
     ("of_n2", "obstacle"),
     [
         ({"state": "paused", "snapshot": None}, "n2 is paused"),
-        ({"hints": 3}, "n2 keeps hints"),
-        ({"snapshot": NodeSnapshot(rebuilding="its disk was wiped")}, "n2 is being rebuilt"),
+        ({"hints": 3}, "n2 has pending hints"),
+        ({"snapshot": NodeSnapshot(rebuilding="its disk was wiped")}, "n2 is rebuilding"),
     ],
 )
 def test_what_speaks_against_a_change_is_named(of_n2: dict[str, Any], obstacle: str) -> None:
@@ -61,7 +61,10 @@ def test_what_speaks_against_a_change_is_named(of_n2: dict[str, Any], obstacle: 
 def test_a_busy_machine_and_silent_nodes_are_obstacles(processors: dict[str, float]) -> None:
     processors["idle"] = 3.0
     sample = Sampler().take(status(0, 0.0), {"n1": answer("n1")}, (), 1.0)
-    assert [one.split()[0] for one in sample.obstacles] == ["most", "the"]
+    assert sample.obstacles == (
+        "at least half of the nodes are not responding",
+        "host CPU usage is too high (97%)",
+    )
 
 
 def test_a_machine_that_is_busy_with_low_priority_is_free(processors: dict[str, float]) -> None:

@@ -106,7 +106,7 @@ def test_a_name_wins_over_the_environment_over_the_only_cluster_over_the_default
 
 def test_nothing_is_guessed_among_several_nor_from_an_empty_name(tmp_path: Path) -> None:
     make_cluster(tmp_path, "shop")
-    with pytest.raises(ConfigError, match="name of the cluster is empty"):
+    with pytest.raises(ConfigError, match="cluster name is empty"):
         choose_cluster("", tmp_path)
     make_cluster(tmp_path, "lab")
     with pytest.raises(ClusterNotFoundError, match="lab, shop"):
@@ -129,7 +129,7 @@ def test_what_was_saved_is_loaded_and_private(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["", "..", "../x", "A", "-a", "a/b", "a" * 33, "a\n"])
 def test_a_name_that_could_leave_the_home_is_refused(tmp_path: Path, name: str) -> None:
-    with pytest.raises(ConfigError, match="is not a cluster name"):
+    with pytest.raises(ConfigError, match="invalid cluster name"):
         cluster_directory(name, tmp_path)
 
 
@@ -145,9 +145,9 @@ def test_what_a_later_kvctl_wrote_is_refused_and_named(
     with pytest.raises(NewerFormatError) as caught:
         directory.load()
     assert caught.value.message == (
-        f"the cluster a was written by kvctl 99.1.0, and this is {VERSION}."
+        f"cluster 'a' was written by kvctl 99.1.0 and cannot be opened by {VERSION}"
     )
-    assert caught.value.hint.startswith("install 99.1.0 or later")
+    assert caught.value.hint.startswith("upgrade to kvctl 99.1.0 or later")
 
 
 @pytest.mark.parametrize(
@@ -155,7 +155,7 @@ def test_what_a_later_kvctl_wrote_is_refused_and_named(
     [
         ("cluster.json", '{"from": "the future"}', ConfigError, "from"),
         ("cluster.json", "{", ConfigError, r"cluster\.json"),
-        ("format", "one", HomeError, "version number"),
+        ("format", "one", HomeError, "valid format version"),
     ],
 )
 def test_damage_is_told_and_taken_neither_for_a_later_version_nor_for_no_cluster(
@@ -178,7 +178,7 @@ def test_the_layout_of_an_earlier_version_is_renewed_in_its_place(tmp_path: Path
     saved = held.config
     held.save(saved)
     (warning,) = warnings
-    assert warning.startswith(f"from now on, versions before {VERSION} cannot open")
+    assert f"releases before {VERSION} will no longer be able to open it" in warning
     assert directory.format_path.read_text() == f"{FORMAT_VERSION}\n"
     assert directory.written_by() == VERSION
     moved = ClusterDirectory(directory.path.rename(tmp_path / "moved"))

@@ -128,6 +128,6 @@ def test_a_file_system_without_locks_is_named_and_nobody_is_blamed(
     path = tmp_path / "lock"
     path.write_bytes(b"")
     monkeypatch.setattr(fcntl, "flock", as_on_some_nfs)
-    with pytest.raises(error, match="cannot be locked: No locks available"):
+    with pytest.raises(error, match=r"cannot lock .*: No locks available"):
         use(path)
     assert not [one for one in psutil.Process().open_files() if one.path == str(path)]

@@ -52,12 +52,12 @@ def test_who_waits_for_long_is_told_how_far_it_is(
     told: list[str] = []
     upgrade_data(held(directory, told), NODES)
     *progress, last = told
-    shares = [int(line.split()[-2]) for line in progress]
-    assert progress[0].startswith(f"bringing the data to format {FORMAT_VERSION}: ")
+    shares = [int(line.split()[-1].removesuffix("%")) for line in progress]
+    assert progress[0].startswith(f"upgrading data to storage format {FORMAT_VERSION}: ")
     assert shares == sorted(shares)
     assert shares[0] < 10
     assert shares[-1] > 50
-    assert last == f"brought the data of n1, n2, n3, n4 from format 4 to {FORMAT_VERSION}."
+    assert last == f"upgraded the data on n1, n2, n3, n4 from storage format 4 to {FORMAT_VERSION}"
     assert not list(directory.path.rglob("*-shm"))
 
 
@@ -85,7 +85,7 @@ def test_a_damaged_node_is_named_with_the_way_out(directory: ClusterDirectory) -
     with sqlite3.connect(directory.node("n1") / "data.sqlite") as database:
         database.execute("UPDATE log SET checksum = checksum + 1")
     database.close()
-    with pytest.raises(NodeStartError, match="the data of n1 cannot be brought") as caught:
+    with pytest.raises(NodeStartError, match="cannot upgrade the data on n1") as caught:
         upgrade_data(held(directory, []), NODES)
     assert "kvctl -c shop wipe n1" in caught.value.hint
     assert format_of(directory.node("n1")) == 4

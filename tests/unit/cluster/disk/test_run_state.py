@@ -92,7 +92,7 @@ def test_a_registry_that_cannot_be_locked_is_an_unusable_home(tmp_path: Path) ->
     lock = tmp_path / "registry.lock"
     lock.unlink()
     lock.mkdir()  # refused to root, too, as on a read-only file system
-    with pytest.raises(RegistryError, match="cannot open the lock") as caught:
+    with pytest.raises(RegistryError, match="cannot open lock file") as caught:
         Registry(tmp_path).read("shop")
     assert exit_code_of(caught.value) == 5
 
@@ -103,6 +103,6 @@ def test_what_another_version_wrote_is_told_without_the_names_of_its_fields(tmp_
     with sqlite3.connect(registry.path) as database:
         database.execute("""UPDATE run_state SET value = '{"faults": {"f1": 7}}'""")
     database.close()
-    with pytest.raises(RegistryError, match="another version of kvctl") as caught:
+    with pytest.raises(RegistryError, match="a kvctl release other than") as caught:
         registry.read("shop")
     assert "faults" not in caught.value.message

@@ -20,7 +20,7 @@ CONFIG = ClusterConfig(
 def examine(home: Path, *, fix: bool = False) -> list[DoctorFinding]:
     """The findings about this home; other tests' leftovers elsewhere are not our business."""
     findings = Home(home, lock_wait_s=0.05).doctor(fix=fix)
-    return [one for one in findings if "another home" not in one.fix]
+    return [one for one in findings if "a different KVCTL_HOME" not in one.fix]
 
 
 def the_only(findings: list[DoctorFinding]) -> DoctorFinding:

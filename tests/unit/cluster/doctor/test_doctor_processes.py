@@ -74,7 +74,7 @@ def test_autoscaling_whose_process_died_is_started_again(
     assert examine(home) == [], "it stops with the cluster"
     spawn(shop)
     findings = examine(home, fix=True)
-    assert any(one.fixed and "autoscaling should run" in one.message for one in findings)
+    assert any(one.fixed and "autoscaler is enabled" in one.message for one in findings)
     assert [one.path for one in started] == [shop.path]
 
 
@@ -160,7 +160,7 @@ def test_no_cluster_is_made_beside_nodes_that_stand_still_and_were_moved_from_th
     elsewhere.parent.mkdir(parents=True)
     process = spawn(shop, CONFIG.cluster_id, cwd=shop.path)
     shop.path.rename(elsewhere)
-    with pytest.raises(AlreadyRunningError, match=f"process {process.pid} is n1") as caught:
+    with pytest.raises(AlreadyRunningError, match=rf"n1 \(process {process.pid}\)") as caught:
         Cluster(name="shop", home=home).up()
     assert f"KVCTL_HOME='{tmp_path}/else where' kvctl -c shop down" in caught.value.hint
     assert process.poll() is None

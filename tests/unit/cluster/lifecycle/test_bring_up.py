@@ -54,7 +54,7 @@ def test_a_cluster_is_not_made_anew_around_data_whose_configuration_is_gone(tmp_
     data = shop.directory.node("n1")
     data.mkdir(parents=True)
     (data / "data.sqlite").write_bytes(b"precious")
-    with pytest.raises(HomeError, match=r"cluster\.json is gone"):
+    with pytest.raises(HomeError, match=r"cluster\.json is missing"):
         shop.up(UpOptions(nodes=1))
     assert (data / "data.sqlite").read_bytes() == b"precious"
     assert not shop.directory.exists()

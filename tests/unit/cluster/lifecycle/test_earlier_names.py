@@ -41,7 +41,7 @@ def test_a_home_without_a_name_is_refused(tmp_path: Path) -> None:
 
 
 def test_a_new_cluster_that_was_not_started_says_so() -> None:
-    with pytest.raises(ClusterNotFoundError, match="not started"):
+    with pytest.raises(ClusterNotFoundError, match="not been started"):
         Cluster(nodes=3).status()
 
 

@@ -46,7 +46,7 @@ def test_as_many_nodes_as_a_write_waits_for_may_have_its_only_copies(
 ) -> None:
     config = ClusterConfig((), QuorumConfig(4, 3, 3), replicas={"a": 3, "b": 1}, level=level)
     cost = cost_of(nodes_that_say({"n2": answer("n2")}), ["n1"], config)
-    assert ("acknowledged writes are lost if" in "".join(cost.warnings())) == warned
+    assert ("acknowledged writes may be lost" in "".join(cost.warnings())) == warned
 
 
 def test_those_that_answer_are_running() -> None:

@@ -44,9 +44,9 @@ def test_new_servers_take_the_next_free_names() -> None:
 
 
 def test_a_name_that_is_taken_and_one_that_is_none_are_refused() -> None:
-    with pytest.raises(ContradictionError, match="n2 already"):
+    with pytest.raises(ContradictionError, match="'n2' already exists"):
         joining(CONFIG, ["n2"])
-    with pytest.raises(ConfigError, match="not a node name"):
+    with pytest.raises(ConfigError, match="invalid node name"):
         joining(CONFIG, ["No Name"])
     with pytest.raises(ConfigError, match="n9"):
         leaving(CONFIG, ["n9"])
@@ -78,8 +78,8 @@ def test_a_plan_is_named_after_the_map_and_the_change() -> None:
 @pytest.mark.parametrize(
     ("version", "why"),
     [
-        (leaving(CONFIG, ["n1"]).plan_version("3-a"), "is for another change"),
-        (joining(CONFIG).plan_version("2-b"), "before the members changed"),
+        (leaving(CONFIG, ["n1"]).plan_version("3-a"), "is for a different change"),
+        (joining(CONFIG).plan_version("2-b"), "the topology has changed"),
     ],
 )
 def test_a_plan_for_something_else_is_not_carried_out(
@@ -200,7 +200,7 @@ def test_a_change_is_followed_through_a_moment_without_answers(
 def test_whoever_follows_a_change_in_vain_leaves_it_going(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(members_module, "SILENCE_S", 0.0)
     nodes = BusyNodes(monkeypatch, iter([{}]))
-    with pytest.raises(ClusterUnreachableError, match="no node has answered"):
+    with pytest.raises(ClusterUnreachableError, match="no node has responded"):
         list(nodes.members.follow(leaving(CONFIG, ["n4"]), BEGUN, timeout_s=9))
     assert nodes.left_behind, "nobody would end n4"
 
@@ -241,7 +241,7 @@ def test_who_waits_in_vain_to_give_members_up_hears_that_it_may_yet_happen(
     nodes = Mock(names=NAMES[:3], told=lambda _: {"n1": answer("n1")})
     with pytest.raises(WaitTimeoutError) as late:
         beginning.declare_lost(Mock(), nodes, ["n2", "n3"], timeout_s=0)
-    assert "go on trying" in late.value.hint
+    assert "keep retrying" in late.value.hint
 
 
 def test_a_node_that_learns_a_map_just_now_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -272,7 +272,7 @@ def test_a_name_that_another_change_took_is_refused(monkeypatch: pytest.MonkeyPa
     nodes = BusyNodes(monkeypatch, iter([{"n1": answer("n1")}]))
     before = ClusterConfig(nodes=(NodeSpec("n1"), NodeSpec("n3"), NodeSpec("n4")))
     wanted = joining(before, ["n2"])
-    with pytest.raises(NameTakenError, match="n2 already"):
+    with pytest.raises(NameTakenError, match="already in use: n2"):
         nodes.members.begin(wanted)
 
 

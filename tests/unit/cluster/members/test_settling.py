@@ -84,6 +84,6 @@ def test_a_capacity_stays_written_down_unless_its_change_was_taken_back(
 
 def test_a_configuration_that_would_be_refused_is_not_written(tmp_path: Path) -> None:
     held = held_in(tmp_path, UpOptions(nodes=3))
-    with pytest.raises(ConfigError, match="N=3 replicas need"):
+    with pytest.raises(ConfigError, match="N=3 exceeds the number of nodes"):
         held.save(replace(held.config, nodes=held.config.nodes[:2]))
     assert held.directory.load().names == ("n1", "n2", "n3")

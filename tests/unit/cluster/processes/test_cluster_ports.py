@@ -62,7 +62,7 @@ def test_a_taken_port_is_named_with_its_node_and_its_holder(listener: socket.soc
     spec = NodeSpec(name="n2", client_port=15_000, peer_port=port, event_port=15_002)
     with pytest.raises(PortTakenError) as caught:
         check_ports([spec])
-    assert f"port {port}, the peer port of n2, is taken" in caught.value.message
+    assert f"port {port} (peer port of n2) is already in use" in caught.value.message
     assert f"process {os.getpid()}" in caught.value.message
 
 

@@ -40,22 +40,22 @@ def test_every_node_that_was_started_has_to_answer_itself() -> None:
     snapshots = all_see_all()
     assert missing_for_readiness(NAMES, PROCESSES, snapshots) == ""
     snapshots["n2"].nonce = "of the process before"
-    assert "for n2" in missing_for_readiness(NAMES, PROCESSES, snapshots)
+    assert "responding as n2" in missing_for_readiness(NAMES, PROCESSES, snapshots)
     del snapshots["n2"]
-    assert missing_for_readiness(NAMES, PROCESSES, snapshots) == "n2 does not answer"
+    assert missing_for_readiness(NAMES, PROCESSES, snapshots) == "n2 is not responding"
 
 
 @pytest.mark.parametrize(("blind", "unseen"), [("n1", "n3"), ("n3", "n1")])
 def test_one_direction_that_is_not_seen_is_enough_to_wait(blind: str, unseen: str) -> None:
     snapshots = all_see_all()
     snapshots[blind] = snapshot(blind, *(name for name in NAMES if name != unseen))
-    assert missing_for_readiness(NAMES, PROCESSES, snapshots) == f"{blind} does not see {unseen}"
+    assert missing_for_readiness(NAMES, PROCESSES, snapshots) == f"{blind} cannot reach {unseen}"
     assert missing_for_readiness([unseen], PROCESSES, snapshots) != ""
 
 
 def test_a_start_waits_neither_for_links_of_others_nor_for_nodes_that_hang() -> None:
     snapshots = all_see_all()
-    snapshots["n1"] = snapshot("n1", "n2")  # does not see n3
+    snapshots["n1"] = snapshot("n1", "n2")  # cannot reach n3
     del snapshots["n3"]
     assert missing_for_readiness(["n2"], PROCESSES, snapshots) == ""
     snapshots = {**all_see_all(), "n1": snapshot("n1", "n2")}
@@ -64,7 +64,7 @@ def test_a_start_waits_neither_for_links_of_others_nor_for_nodes_that_hang() -> 
 
 def test_nobody_waits_to_see_a_node_that_has_left() -> None:
     snapshots = {**all_see_all(), "n1": snapshot("n1", "n2"), "n2": snapshot("n2", "n1")}
-    assert missing_for_readiness(["n1"], PROCESSES, snapshots) == "n1 does not see n3"
+    assert missing_for_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
     snapshots["n3"].state = "leaving"
     assert missing_for_readiness(["n1"], PROCESSES, snapshots) == ""
 
@@ -75,7 +75,7 @@ def test_nobody_waits_for_servers_that_were_to_join_and_never_did() -> None:
     for name in ("n2", "n3"):
         snapshots[name].state = "rebuilding"
         snapshots[name].rebuilding = True
-    assert missing_for_readiness(["n1"], PROCESSES, snapshots) == "n1 does not see n3"
+    assert missing_for_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
     assert missing_for_reads(config_of(2), snapshots) != ""
     snapshots["n1"].peers.clear()
     assert missing_for_readiness(["n1"], PROCESSES, snapshots) == ""
@@ -85,7 +85,7 @@ def test_nobody_waits_for_servers_that_were_to_join_and_never_did() -> None:
 def test_a_node_that_ended_is_reported_in_its_own_words(tmp_path: Path) -> None:
     directory = cluster_directory("shop", tmp_path)
     directory.node("n1").mkdir(parents=True)
-    assert "no message" in start_failure(directory, "n1").message
+    assert "no error was logged" in start_failure(directory, "n1").message
     directory.stderr_path("n1").write_text("Traceback\n  ...\nImportError: no module named zmq\n")
     assert "ImportError: no module named zmq" in start_failure(directory, "n1").message
     (directory.node("n1") / EXIT_FILE).write_text(
@@ -93,7 +93,7 @@ def test_a_node_that_ended_is_reported_in_its_own_words(tmp_path: Path) -> None:
     )
     error = start_failure(directory, "n1")
     assert isinstance(error, PortTakenError)
-    assert error.message == "n1 ended while starting: port 7000 of n1 is taken."
+    assert error.message == "n1 exited during startup: port 7000 of n1 is taken"
     assert error.hint == "free it."
 
 
@@ -152,7 +152,7 @@ def test_a_busy_node_is_not_called_silent_when_the_time_is_up(
     monkeypatch.setattr(readiness, "AdminConnections", lambda *_: nullcontext(busy))
     monkeypatch.setattr(readiness, "_running", lambda *_: NAMES)
     config = ClusterConfig(tuple(map(NodeSpec, NAMES)))
-    with pytest.raises(WaitTimeoutError, match="within 1 s: n1 does not see n2"):
+    with pytest.raises(WaitTimeoutError, match="within 1 s: n1 cannot reach n2"):
         readiness.wait_until_ready(
             cluster_directory("shop"), config, PROCESSES, NAMES, timeout_s=1.0
         )

@@ -70,5 +70,5 @@ def test_a_directory_that_takes_no_writes_is_named(
 ) -> None:
     refuse = Mock(side_effect=OSError(errno.EROFS, "Read-only file system"))
     monkeypatch.setattr(Path, "replace", refuse)
-    with pytest.raises(NodeStartError, match=r"n1 cannot write into .*: Read-only file system"):
+    with pytest.raises(NodeStartError, match=r"n1 cannot write to .*: Read-only file system"):
         spawn(directory)

@@ -60,7 +60,7 @@ def changed_files() -> Iterator[tuple[str, ClusterConfig]]:
 
 CHANGED = list(changed_files())
 TO_TRY = [(field, file) for field, file in CHANGED if field != "level"]
-"""A level needs data centers."""
+"""A level requires more than one data center."""
 
 
 def test_every_section_of_the_schema_is_walked_through() -> None:
@@ -78,22 +78,22 @@ def test_a_changed_field_is_applied_and_said_or_refused_by_name(
         check_contradictions(CONFIG, options, ephemeral=False)
         config, [sentence] = apply_at_start(CONFIG, file, running=False)
         assert config == file
-        assert sentence.startswith(f"{field} is ")
+        assert sentence.startswith(f"{field} changed from ")
         with pytest.raises(ContradictionError) as caught:
             apply_at_start(CONFIG, file, running=True)
     else:
         with pytest.raises(ContradictionError) as caught:
             check_contradictions(CONFIG, options, ephemeral=False)
-    assert f"file's {field} " in caught.value.message
+    assert f"file sets {field} to " in caught.value.message
     assert caught.value.hint
 
 
 def test_the_level_of_a_cluster_with_data_centers_is_applied_at_the_next_start() -> None:
     config = new_config("shop", UpOptions(dc={"a": 3, "b": 3}))[0]
     file = replace(config, level="local")
-    told = ("level is local from now on; it was quorum.",)
+    told = ("level changed from quorum to local",)
     assert apply_at_start(config, file, running=False) == (file, told)
-    with pytest.raises(ConfigError, match="needs data centers"):
+    with pytest.raises(ConfigError, match="requires more than one data center"):
         apply_at_start(CONFIG, replace(CONFIG, level="local"), running=False)
 
 

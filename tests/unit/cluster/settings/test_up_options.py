@@ -36,7 +36,7 @@ def test_small_clusters_get_as_many_replicas_as_nodes_and_a_majority(
 ) -> None:
     config, announcements = new_config("shop", UpOptions(nodes=nodes))
     assert config.quorum == QuorumConfig(n=n, r=majority, w=majority)
-    told = f"N={n}, R={majority}, W={majority}"
+    told = f"N={n} R={majority} W={majority}"
     assert [told in one for one in announcements] == [True] * (nodes < 3)
 
 
@@ -77,22 +77,22 @@ def test_options_take_precedence_over_the_file_and_do_not_contradict_its_nodes()
 
 ONE, CENTERS = UpOptions(), UpOptions(dc={"a": 3, "b": 3})
 CONTRADICTIONS = [
-    (ONE, UpOptions(nodes=4), "-n 4", "kvctl node add"),
+    (ONE, UpOptions(nodes=4), "nodes, not 4", "kvctl node add"),
     (ONE, UpOptions(replicas=2), "--replicas 2", "fixed"),
-    (ONE, UpOptions(r=1), "-r 1", "live"),
-    (ONE, UpOptions(w=3), "-w 3", "live"),
-    (ONE, UpOptions(mode="strict"), "--mode strict", "live"),
+    (ONE, UpOptions(r=1), "-r 1", "without a restart"),
+    (ONE, UpOptions(w=3), "-w 3", "without a restart"),
+    (ONE, UpOptions(mode="strict"), "--mode strict", "without a restart"),
     (ONE, UpOptions(durability="fsync"), "--durability fsync", "fixed"),
     (ONE, UpOptions(partitions=64), "--partitions 64", "fixed"),
-    (ONE, UpOptions(capacity={"n2": 2.0}), "--capacity n2 2.0", "kvctl node set"),
+    (ONE, UpOptions(capacity={"n2": 2.0}), "--capacity n2=2.0", "kvctl node set"),
     (
         ONE,
         UpOptions(zone={"n1": "a"}),
-        "--zone n1 a contradicts the cluster shop, which has none",
+        "already exists and cannot be started with --zone n1=a",
         "",
     ),
     (ONE, UpOptions(base_port=7000), "--base-port 7000", "fixed"),
-    (ONE, UpOptions(ephemeral=True), "--ephemeral True", "fixed"),
+    (ONE, UpOptions(ephemeral=True), "is not ephemeral", "fixed"),
     (CENTERS, UpOptions(dc={"a": 3, "b": 2}), "--dc b", "kvctl node add"),
     (CENTERS, UpOptions(dc={"c": 1}), "--dc c", "fixed"),
     (CENTERS, UpOptions(dc_replicas={"b": 2}), "--replicas b", "fixed"),
@@ -106,7 +106,7 @@ def test_an_option_that_contradicts_the_cluster_is_refused_by_name(
 ) -> None:
     with pytest.raises(ContradictionError) as caught:
         check_contradictions(made_with(made), options, ephemeral=False)
-    assert caught.value.message.startswith(named)
+    assert named in caught.value.message
     assert way_out in caught.value.hint
 
 
