@@ -85,7 +85,7 @@ def test_a_trace_that_cannot_be_written_does_not_hide_what_became_of_the_request
     kvctl: Command, tmp_path: Path
 ) -> None:
     done = kvctl("put", "untraced", "x", "--trace", "/dev/full")
-    assert done.code == 0 and "warning: the trace could not be written" in done.stderr
+    assert done.code == 0 and "warning: cannot write the trace" in done.stderr
     for file, code in ((tmp_path / "no" / "file", 74), ("-", 2)):
         assert kvctl("put", "untraced", "y", "--trace", str(file)).code == code
     assert kvctl("get", "untraced").text == "x", "the others were refused before the request"
@@ -116,8 +116,10 @@ def test_a_dry_run_takes_a_link_that_loses_everything_for_cut(kvctl: Command) ->
 
 def test_who_holds_hints_back_is_told_so_even_if_there_are_none(kvctl: Command) -> None:
     held, released = (kvctl("hints", word, "-o", "table").stderr for word in ("hold", "release"))
-    assert held == "no hints.\ndelivery is held until kvctl hints release.\n"
-    assert released.endswith("hints are delivered again.\n")
+    assert (
+        held == "no pending hints\npaused hint delivery; run `kvctl hints release` to resume it\n"
+    )
+    assert released.endswith("resumed hint delivery\n")
 
 
 def test_whoever_asks_while_a_node_is_dead_is_told_of_it(kvctl: Command) -> None:
@@ -126,11 +128,11 @@ def test_whoever_asks_while_a_node_is_dead_is_told_of_it(kvctl: Command) -> None
         assert kvctl("put", "during", "x", "-o", "json").document["degraded"] is True
         assert kvctl("put", "during", "y", "-w", "3", "-o", "json").error["kind"] == "unavailable"
         assert kvctl("get", "during", "--via", "n2").code == 5
-        assert "no answer from n2 now" in kvctl("where", "during", "-o", "table").stderr
+        assert "no response from n2" in kvctl("where", "during", "-o", "table").stderr
         assert kvctl("where", "during").stderr == ""
-        assert "n2 is a node; kvctl gossip --explain" in kvctl("why", "n2").stderr
+        assert "n2 is a node; run `kvctl gossip --explain`" in kvctl("why", "n2").stderr
         assert kvctl("wait", "noticed").code == 0
-        assert "hint: kvctl gossip --explain" in kvctl("gossip", "-o", "table").stderr
+        assert "hint: run `kvctl gossip --explain`" in kvctl("gossip", "-o", "table").stderr
     finally:
         kvctl("start", "n2")
 

@@ -65,10 +65,10 @@ def test_every_write_is_told_once_over_restarts_of_nodes_and_watches(
 
     lost = command("watch", "--after", "n1:0:9,n2:1:1", "--limit", "1")
     assert (lost.code, lost.text) == (1, "")
-    assert "some events of n1 are gone" in lost.stderr
+    assert "missed some events from n1" in lost.stderr
     lost = command("watch", "--after", "n1:99:1,n2:1:1", "--limit", "1")
     assert (lost.code, lost.text) == (1, "")
-    assert "n1 has not come as far" in lost.stderr
+    assert "ahead of the event log of n1" in lost.stderr
 
 
 @pytest.mark.usefixtures("cluster")
@@ -80,14 +80,14 @@ def test_why_tells_how_siblings_came_and_went_and_what_is_left_of_a_deleted_key(
         assert command("put", "biography", value, "--blind").code == 0
     told = command("why", "biography").text
     assert "both are kept as siblings" in told
-    assert told.splitlines()[-1].startswith("now           2 versions, none of which has seen")
+    assert told.splitlines()[-1].startswith("now           The key has 2 siblings: ")
     assert command("del", "biography").code == 0
     last = command("why", "biography").text.splitlines()[-1]
-    assert "its owners hold a tombstone" in last
+    assert "its replicas hold a tombstone" in last
     assert command("why", "never-written").code == 1
 
 
 @pytest.mark.parametrize("wrong", ["", "n1", "n1:1", "n1:1:x", "n1:1:1,", f"n1:1:{'9' * 5000}"])
 def test_a_position_that_is_none_is_refused(wrong: str) -> None:
-    with pytest.raises(InvalidRequestError, match="no part of a position"):
+    with pytest.raises(InvalidRequestError, match="invalid watch position"):
         parse_position(wrong)

@@ -90,5 +90,5 @@ def test_a_data_center_is_cut_off_as_a_whole() -> None:
 
 @pytest.mark.parametrize("centers", [CENTERS, {}])
 def test_a_data_center_that_there_is_not_is_refused(centers: dict[str, list[str]]) -> None:
-    with pytest.raises(InvalidRequestError, match="no data center 'c'"):
+    with pytest.raises(InvalidRequestError, match="unknown data center 'c'"):
         described_links(NAMES, ["@c>n1"], centers)

@@ -46,11 +46,11 @@ def test_an_absence_is_explained_by_who_misses_the_node_since_when_and_what_beca
         silent("n3", NOW_MS),
     )
     told = why(view, "n3")
-    assert told.startswith("Why is n3 down, and since when? n1,n2,n4,n5 miss it since ")
-    assert "30s ago: gone quiet." in told
-    assert "The newest heartbeat of it that they know is from" in told and ", 31s ago." in told
-    assert "Its process has ended." in told
-    assert "stand-ins take its place" in told
+    assert told.startswith("Why is n3 down? n1,n2,n4,n5 lost contact with n3 at ")
+    assert "(30s ago): gone quiet." in told
+    assert "The last heartbeat from n3 was seen at" in told and "(31s ago)." in told
+    assert "The n3 process has exited." in told
+    assert "Fallback nodes accept its writes" in told
 
 
 def test_a_suspicion_names_the_fault_and_what_is_missing_for_down() -> None:
@@ -67,15 +67,15 @@ def test_a_suspicion_names_the_fault_and_what_is_missing_for_down() -> None:
         ),
     )
     told = why(view, "n2")
-    assert "n1,n3,n4 had missed it before this dashboard was opened." in told
-    assert "Fault f1 cuts links between it and n1. :heal f1 lifts it." in told
-    assert "It is down when two have had no heartbeat" in told
+    assert "n1,n3,n4 lost contact with n2 before the dashboard was opened." in told
+    assert "Fault f1 cuts links between n2 and n1. Type :heal f1 to remove it." in told
+    assert "marked down when two nodes have had no heartbeat" in told
 
 
 def test_a_paused_node_that_nobody_misses_yet() -> None:
     told = why(view_after(*all_up(), silent("n2", NOW_MS, ProcessWord.PAUSED)), "n2")
-    assert "The other nodes have not noticed yet." in told
-    assert "P lets it go on." in told
+    assert "The other nodes have not detected the failure yet." in told
+    assert "Press P to resume it." in told
 
 
 def test_nothing_is_to_be_explained_of_a_node_that_is_up() -> None:
@@ -85,20 +85,20 @@ def test_nothing_is_to_be_explained_of_a_node_that_is_up() -> None:
 
 def test_the_quorum_in_force_is_explained_with_its_own_numbers() -> None:
     strong = explain_quorum(QuorumConfig(3, 2, 2, "strict")).sentences
-    assert "until W=2 of them have it, a read for the answers of R=2" in strong[0]
-    assert strong[1].startswith("R+W = 4 > N = 3: ")
+    assert "waits for W=2 of the replicas, and a read waits for R=2" in strong[0]
+    assert "R+W = 4 > N = 3: " in strong[1]
     weak = " ".join(explain_quorum(QuorumConfig(3, 1, 1, "strict")).sentences)
-    assert "R+W = 2 is not more than N = 3" in weak
+    assert "R+W = 2 <= N = 3" in weak
     local = CenterQuorum(4, 2, 2, "sloppy", "local")
-    assert "whatever R and W are" in explain_quorum(local).sentences[0]
+    assert "regardless of R and W" in explain_quorum(local).sentences[0]
 
 
 def test_the_numbers_of_a_clock_are_explained_by_the_writes_they_count() -> None:
     versions = (VersionSeen(("n1", 4), "a"), VersionSeen(("n2", 2), "b"))
     told = explain_siblings(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions)).sentences
-    assert "n1:4 is write number 4 of cart that n1 took." in told[0]
-    assert "up to n1:3 n2:1" in told[1]
-    assert "Who wrote n1:4 had not seen n2:2." in told
+    assert "n1:4 is write number 4 to cart coordinated by n1." in told[1]
+    assert "up to n1:3 n2:1" in told[2]
+    assert "Write n1:4 had not seen n2:2." in told
 
 
 def test_a_comparison_is_explained_by_the_way_to_a_key() -> None:
@@ -106,12 +106,13 @@ def test_a_comparison_is_explained_by_the_way_to_a_key() -> None:
     assert ring is not None
     pair, partition = ("n1", "n2"), ring.partition_of(b"cart")
     way = path_to(pair, b"cart", ring)
-    assert way[0] == "root" and way[2] == f"partition {partition}" and way[3].startswith("leaf ")
+    assert way[0] == "root" and way[2] == f"range {partition}" and way[3].startswith("leaf ")
     repair = event("n1", 3, "keys_repaired", peer="n2", count=5, keys=["cart"])
     told = " ".join(explain_comparison(pair, ring, None, repair).sentences)
-    assert f"{', '.join(way)} differed" in told
-    assert "4 more keys were merged then." in told
+    assert f"differed along {' > '.join(way)}" in told
+    assert "4 more keys were repaired at the same time." in told
     place = TreePosition(pair, Level.KEYS, partition * 64)
     seen = LevelSeen(place, keys=(KeySeen("cart", ("a", None), ("n1:2", None)),))
     told = " ".join(explain_comparison(pair, ring, seen, None).sentences)
-    assert "cart: at n1 it has n1:2, at n2 it is missing." in told
+    assert "Key cart (root > " in told
+    assert "has vector clock n1:2 on n1 and is missing on n2." in told

@@ -243,7 +243,7 @@ def foresee(run: Invocation, links: Iterable[Link]) -> None:
 def _meaning(outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[str]:
     """What a user of a side would notice of it."""
     if any(side.writes_degraded for side in outlook.sides):
-        yield "Unreachable replicas receive the writes they missed later, through hinted handoff."
+        yield "Writes for unreachable replicas are delivered later by hinted handoff."
         if quorum.mode != "strict":
             yield "A key gets siblings if both sides write to it."
             yield "A key also gets siblings if a side writes to it but cannot read its old value."

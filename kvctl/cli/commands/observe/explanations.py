@@ -44,7 +44,7 @@ def explain_place(
     yield f"1. Key {name!r} hashes to token {position:#018x} (MurmurHash3, on a ring of 2^64)."
     yield f"2. The token falls in range {partition}, one of {ring.partitions} equal token ranges."
     yield f"3. The preference list for range {partition} is {', '.join(primaries)}{others}."
-    yield f"   The primary replicas, which store the key, are the first N={ring.n} on the list."
+    yield f"   The key is stored on its primary replicas, the first N={ring.n} on the list."
     yield "4. Ranges are assigned in advance so that each node gets its share (see `kvctl ring`)."
     yield (
         "   The replicas of a range are on different nodes, and in different zones if there are "
@@ -80,11 +80,13 @@ def explain_ring(document: RingDocument, n: int) -> Iterator[str]:
     yield "The replicas of a range are always on different nodes."
     yield "Each node is assigned replicas in proportion to its capacity (the TARGET column)."
     most = max(document.owners, key=lambda owner: owner.share - owner.target)
-    yield (
-        f"{most.node} has the largest share relative to its target: "
-        f"{counted(most.replicas, 'replica')}, or {most.share:.2%} against a target of "
-        f"{most.target:.2%}."
-    )
+    if f"{most.share:.2%}" == f"{most.target:.2%}":
+        yield "No node in this cluster holds more than its target share."
+    else:
+        yield (
+            f"{most.node} is furthest above its target, with {counted(most.replicas, 'replica')}: "
+            f"{most.share:.2%} instead of {most.target:.2%}."
+        )
     yield "The FIRST column counts the ranges for which a node heads the preference list."
     yield "Clients contact the first replica by default, but all replicas are equal peers."
     yield f"The epoch ({document.epoch}) is the version number of the cluster topology."
@@ -178,11 +180,8 @@ def explain_hints(document: HintsDocument) -> Iterator[str]:
     yield "The holder delivers the hint as soon as the replica responds again, and then deletes it."
     for queue in document.queues:
         age = format_duration(max(queue.oldest_ms, 1) / 1000)
-        oldest = "which" if queue.count == 1 else "the oldest of which"
-        yield (
-            f"{queue.holder} has {counted(queue.count, 'hint')} for {queue.target}, "
-            f"{oldest} is {age} old."
-        )
+        ages = f"{age} old" if queue.count == 1 else f"up to {age} old"
+        yield f"{queue.holder} has {counted(queue.count, 'hint')} for {queue.target} ({ages})."
         if queue.held:
             yield (
                 f"Delivery from {queue.holder} to {queue.target} is paused; "

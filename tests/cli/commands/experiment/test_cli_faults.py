@@ -46,8 +46,8 @@ def test_a_new_fault_prints_its_id_alone_in_a_pipe_and_names_who_does_not_answer
     outcome = kvctl("partition", "n1,n2", "n3,n4", "--for", "30s")
     partition.assert_called_once_with(("n1,n2", "n3,n4"), for_s=30.0)
     assert (outcome.code, outcome.text) == (0, "f3\n")
-    assert "no answer from n2" in outcome.stderr
-    assert "in no group, hence with all links: n5" in outcome.stderr
+    assert "no response from n2" in outcome.stderr
+    assert "n5 can still reach all groups" in outcome.stderr
     document = kvctl("partition", "n1,n2", "n3,n4,n5", "-o", "json").document
     assert (document["told"], document["later"]) == (["n1"], ["n2"])
 
@@ -67,7 +67,7 @@ def test_heal_says_what_it_lifted_and_where_it_could_not_yet(
     assert outcome.code == 0
     assert [one["id"] for one in outcome.document["healed"]] == ["f3"]
     assert outcome.document["later"] == ["n4"]
-    assert "no answer from n4" in outcome.stderr
+    assert "no response from n4" in outcome.stderr
 
 
 def test_a_fault_can_be_set_and_healed_while_no_node_runs(kvctl: Command) -> None:
@@ -90,7 +90,7 @@ def test_a_wait_for_a_cluster_that_is_stopped_says_so_at_once(kvctl: Command) ->
     outcome = kvctl("wait", "ready", "--timeout", "1ms")
     assert outcome.code == 124
     first, _, hint = outcome.stderr.splitlines()
-    assert first == "waiting: the cluster shop is stopped; kvctl up starts it."
+    assert first == "waiting for cluster 'shop', which is not running; run `kvctl up` to start it"
     assert hint.startswith("hint: ")
 
 
@@ -104,4 +104,4 @@ def test_what_asks_nodes_ends_with_5_when_none_answers(
     create_keys(cluster_directory("shop").keys, ["n1", "n2", "n3", "n4", "n5"])
     outcome = kvctl(*arguments)
     assert outcome.code == 5
-    assert outcome.stderr.startswith("error: the cluster shop is stopped.\n")
+    assert outcome.stderr.startswith("error: cluster 'shop' is not running\n")

@@ -106,7 +106,7 @@ def test_whoever_follows_hears_of_nodes_that_join_and_of_the_end_of_the_cluster(
     outcome = kvctl("logs", "-f")
     assert outcome.code == 0
     assert outcome.text.endswith("n6 serves\n")
-    assert outcome.stderr == "the cluster was deleted, so nothing more will come.\n"
+    assert outcome.stderr == "stopped following because the cluster was deleted\n"
 
 
 def test_a_look_back_may_begin_so_long_ago(

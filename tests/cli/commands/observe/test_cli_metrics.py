@@ -109,7 +109,7 @@ def test_each_reader_gets_the_format_it_asks_for(accept: str, form: TextFormat) 
 def test_an_address_that_is_not_ours_is_refused(kvctl: Command) -> None:
     make_cluster()
     refused = kvctl("metrics", "--listen", "a..b:0")
-    assert refused.code == 2 and "no address of this machine" in refused.stderr
+    assert refused.code == 2 and "not a local address" in refused.stderr
 
 
 def test_every_metric_has_a_panel_and_no_panel_lies_on_another(kvctl: Command) -> None:
@@ -244,5 +244,5 @@ def test_an_address_may_leave_out_the_host() -> None:
     assert parse_address("0.0.0.0:1") == ("0.0.0.0", 1)
     assert parse_address("[::1]:9464") == ("::1", 9464)
     for wrong in ("", ":", "host", ":65536", ":-1", f":{'9' * 5000}"):
-        with pytest.raises(InvalidRequestError, match="no address to listen on"):
+        with pytest.raises(InvalidRequestError, match="invalid listen address"):
             parse_address(wrong)

@@ -67,12 +67,13 @@ def test_several_keys_are_one_line_each_whatever_is_in_them(kvctl: Command) -> N
 def test_a_node_nobody_has_is_refused(kvctl: Command) -> None:
     outcome = kvctl("where", "a", "--without", "n9")
     assert outcome.code == 2
-    assert outcome.stderr.endswith("hint: the nodes are n1, n2, n3, n4, n5.\n")
+    assert outcome.stderr.endswith("hint: valid nodes: n1, n2, n3, n4, n5\n")
 
 
 def test_where_explains_the_preference_list_by_that_name(kvctl: Command) -> None:
     document = kvctl("where", "user:1", "-o", "json").document
     told = kvctl("where", "user:1", "--explain").stderr
     owners, others = ", ".join(document["primaries"]), ", ".join(document["fallbacks"])
-    assert f"preference list: {owners}, then {others}. The first N=3 own the part" in told
-    assert "why these: " in told
+    assert f"preference list for range {document['partition']} is {owners}, then {others}." in told
+    assert "primary replicas, the first N=3 on the list" in told
+    assert "Ranges are assigned in advance" in told

@@ -59,7 +59,7 @@ def test_a_watch_that_goes_on_does_not_pass_over_a_node_that_has_left(told: Told
     begun = ChangeFeed(told.directory, after)
     told.have("n1")
     assert [one.seq for one in islice(begun.events(), 2)] == [2, 2], "its files were open already"
-    with pytest.raises(MissedChangesError, match="n2 has left since this position"):
+    with pytest.raises(MissedChangesError, match="n2 has left the cluster"):
         ChangeFeed(told.directory, after)
 
 

@@ -35,7 +35,7 @@ def test_a_new_disk_without_a_vote_and_one_that_is_behind_are_named() -> None:
     answers = {"n1": answer("n1"), "n2": answer("n2", uuid="new"), "n3": answer("n3", epoch=3)}
     blocked = changes_document(answers, NAMES).blocked_by
     assert [one.node for one in blocked] == ["n2", "n3"]
-    assert "its disk is new" in blocked[0].why
+    assert "has a new disk" in blocked[0].why
     assert "epoch 4" in blocked[1].why
 
 
@@ -49,7 +49,7 @@ def test_whoever_is_silent_amid_a_change_is_named() -> None:
     answers = {"n1": answer("n1", phase="pending", pending=True), "n2": answer("n2")}
     document = changes_document(answers, NAMES)
     assert document.phase == "pending"
-    assert document.blocked_by == (BlockedBy("n3", "it does not answer"),)
+    assert document.blocked_by == (BlockedBy("n3", "not responding"),)
     assert document.nodes == (MovingDocument("n3", keys_left=None, bytes_left=None),)
     behind = {**answers, "n3": answer("n3", epoch=3)}
     assert changes_document(behind, NAMES).nodes == document.nodes

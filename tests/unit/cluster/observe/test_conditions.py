@@ -109,9 +109,9 @@ def without(script: Script, *silent: str) -> Script:
     ("status", "expected"),
     [
         (reachable(), ""),
-        (reachable(("n3", "n1")), "n3 does not see n1"),
-        (without(reachable(), "n2"), "n2 does not answer"),
-        (without(reachable(), "n2", "n3"), "n2, n3 do not answer"),
+        (reachable(("n3", "n1")), "n3 cannot reach n1"),
+        (without(reachable(), "n2"), "n2 is not responding"),
+        (without(reachable(), "n2", "n3"), "n2, n3 are not responding"),
     ],
 )
 def test_ready_means_that_each_sees_each(status: Script, expected: str) -> None:
@@ -122,8 +122,8 @@ def test_ready_means_that_each_sees_each(status: Script, expected: str) -> None:
     ("text", "answers", "expected"),
     [
         ("hints=0", hints(), ""),
-        ("hints = 0", hints(n1=3), "n1 keeps 3 for n2"),
-        ("hints=0", without(hints(), "n3"), "n3 does not answer"),
+        ("hints = 0", hints(n1=3), "n1 has 3 hints for n2"),
+        ("hints=0", without(hints(), "n3"), "n3 is not responding"),
     ],
 )
 def test_hints_are_counted_over_all_nodes(text: str, answers: Script, expected: str) -> None:
@@ -140,12 +140,16 @@ def cuts(*links: tuple[str, str], **more: Any) -> Script:
     ("faults", "status", "expected"),
     [
         (cuts(), reachable(), ""),
-        (cuts(("n1", "n2")), reachable(), "n1 still counts on n2"),
-        (cuts(("n1", "n2")), reachable(("n1", "n2")), "n2 still counts on n1"),
+        (cuts(("n1", "n2")), reachable(), "n1 has not detected that n2 is unreachable"),
+        (cuts(("n1", "n2")), reachable(("n1", "n2")), "n2 has not detected that n1 is unreachable"),
         (cuts(("n1", "n2")), reachable(("n1", "n2"), ("n2", "n1")), ""),
         (cuts(("n1", "n2"), drop=False, loss=1.0, messages="put"), reachable(), ""),
-        (without(cuts(), "n3"), without(reachable(("n1", "n3")), "n3"), "n2 still counts on n3"),
-        ({}, {}, "no node answers"),
+        (
+            without(cuts(), "n3"),
+            without(reachable(("n1", "n3")), "n3"),
+            "n2 has not detected that n3 is unreachable",
+        ),
+        ({}, {}, "no nodes are responding"),
     ],
 )
 def test_a_fault_is_noticed_when_nobody_counts_on_those_it_takes_away(
@@ -158,9 +162,9 @@ def test_a_fault_is_noticed_when_nobody_counts_on_those_it_takes_away(
     ("answers", "expected"),
     [
         (views(n1={"n3": "down"}, n2={"n3": "down"}), ""),
-        (views(n1={"n3": "down"}, n2={"n3": "suspect"}), "n2 sees it suspect"),
+        (views(n1={"n3": "down"}, n2={"n3": "suspect"}), "n2 sees n3 as suspect"),
         (without(views(n1={"n3": "down"}), "n2"), ""),
-        (without(views(), "n1", "n2"), "no other node answers"),
+        (without(views(), "n1", "n2"), "no other nodes are responding"),
     ],
 )
 def test_seen_asks_every_other_node_that_lives_and_not_the_one_it_is_about(
@@ -172,17 +176,17 @@ def test_seen_asks_every_other_node_that_lives_and_not_the_one_it_is_about(
 def test_a_node_is_seen_left_though_the_cluster_lists_it_no_more() -> None:
     left = {name: {"n9": views(n1={"n3": "left"})["n1"]["n3"]} for name in NAMES}
     assert missing("seen n9=left", gossip=left) == ""
-    with pytest.raises(InvalidRequestError, match="there is no node 'n8'"):
+    with pytest.raises(InvalidRequestError, match="unknown node 'n8'"):
         missing("seen n8=left", gossip=left)
 
 
 @pytest.mark.parametrize(
     ("text", "missing", "expected"),
     [
-        ("seen n2=suspect", "n1 sees it down", "n2 is down already"),
-        ("seen n2=suspect", "n1 sees it up", "--timeout waits longer"),
-        ("seen n2=up", "n1 sees it down", "--timeout waits longer"),
-        ("converged", "n2 left the cluster, and nobody has ended it", "kvctl up does"),
+        ("seen n2=suspect", "n1 sees n2 as down", "n2 has already gone from suspect to down"),
+        ("seen n2=suspect", "n1 sees n2 as up", "increase --timeout"),
+        ("seen n2=up", "n1 sees n2 as down", "increase --timeout"),
+        ("converged", "n2 left the cluster without being stopped", "run `kvctl up`"),
     ],
 )
 def test_more_time_is_no_advice_for_a_state_that_is_over(
@@ -195,18 +199,18 @@ def test_more_time_is_no_advice_for_a_state_that_is_over(
     ("changed", "expected"),
     [
         ({}, ""),
-        ({"changes": maps(pending=True)}, "the members are changing"),
-        ({"changes": maps(removed=True)}, "n2 left the cluster, and nobody has ended it"),
-        ({"changes": maps(clean=False)}, "n2 may hold copies that belong elsewhere"),
-        ({"hints": hints(n2=1)}, "n2 keeps 1 for n2"),
-        ({"gossip": views(n1={"n3": "suspect"})}, "n1 sees n3 suspect, n2 sees it up"),
-        ({"gossip": without(views(), "n1")}, "n1 does not answer"),
-        ({"merkle_roots": roots(n1="bb")}, "n1 and n2 hold different data"),
-        ({"merkle_roots": roots(n1=None)}, "the Merkle tree of n1 is being built"),
-        ({"merkle_roots": roots(None)}, "the Merkle tree of n1 is being built"),
+        ({"changes": maps(pending=True)}, "a membership change is in progress"),
+        ({"changes": maps(removed=True)}, "n2 left the cluster without being stopped"),
+        ({"changes": maps(clean=False)}, "n2 may still hold data for other nodes"),
+        ({"hints": hints(n2=1)}, "n2 has 1 hint for n2"),
+        ({"gossip": views(n1={"n3": "suspect"})}, "n1 sees n3 as suspect but n2 sees it as up"),
+        ({"gossip": without(views(), "n1")}, "n1 is not responding"),
+        ({"merkle_roots": roots(n1="bb")}, "n1 and n2 are out of sync"),
+        ({"merkle_roots": roots(n1=None)}, "n1 is still building its Merkle tree"),
+        ({"merkle_roots": roots(None)}, "n1 is still building its Merkle tree"),
         (
             {"merkle_roots": {**roots(), "n3": {"roots": {}, "rebuilding": "a new disk"}}},
-            "n3 is being rebuilt: a new disk",
+            "n3 is rebuilding: a new disk",
         ),
     ],
     ids=str,
@@ -283,7 +287,7 @@ def test_pairs_of_a_node_that_does_not_answer_are_interrupted_not_left_out() -> 
 
 @pytest.mark.parametrize(
     ("status", "reason"),
-    [({}, "n1 does not answer"), ({"n1": {"pairs": []}}, "n1 was restarted")],
+    [({}, "n1 is not responding"), ({"n1": {"pairs": []}}, "n1 was restarted")],
 )
 def test_a_node_that_goes_away_in_the_middle_ends_its_comparison(
     status: Script, reason: str

@@ -19,25 +19,25 @@ from kvctl_node.protocol.status import NodeSnapshot
         (NodeSnapshot(), ""),
         (
             NodeSnapshot(state="read-only", accepts_writes=False),
-            "it refuses writes: its disk is full or it cannot flush",
+            "rejecting writes because its disk is full or it cannot flush",
         ),
         (
             NodeSnapshot(state="corrupt", accepts_writes=False),
-            "some of its records are damaged and are not served; "
-            "it refuses writes: its disk is full or it cannot flush",
+            "some records are corrupt and cannot be served; "
+            "rejecting writes because its disk is full or it cannot flush",
         ),
         (
             NodeSnapshot(state="corrupt", quarantine_kept="there are no other owners"),
-            "some of its records are damaged and are not served; "
-            "they are kept as they are, since there are no other owners",
+            "some records are corrupt and cannot be served; "
+            "the corrupt SSTables cannot be replaced yet: there are no other owners",
         ),
         (
             NodeSnapshot(clock_correction_ms=86_400_000),
-            "its clock is 86,400.0 s behind the others', which it follows",
+            "clock is 86,400.0s behind the other nodes; using their time instead",
         ),
         (
             NodeSnapshot(clock_correction_ms=-1500),
-            "its clock is 1.5 s ahead of the others', which it follows",
+            "clock is 1.5s ahead of the other nodes; using their time instead",
         ),
     ],
 )

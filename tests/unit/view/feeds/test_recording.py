@@ -119,11 +119,11 @@ HEAD = b'{"format":"kvctl-recording","version":1,"cluster":"demo","began_ms":1}\
     ("content", "reason"),
     [
         (b"", "is empty"),
-        (b"hello\n", "is not a recording"),
-        (b'{"format":"x","version":1}\n', "is not a recording"),
-        (b"\xff\n", "is not a recording"),
-        (HEAD, "nothing to play: it ends"),
-        (HEAD + b'{"type": "clus', "nothing to play: it was cut off"),
+        (b"hello\n", "is not a dashboard recording"),
+        (b'{"format":"x","version":1}\n', "is not a dashboard recording"),
+        (b"\xff\n", "is not a dashboard recording"),
+        (HEAD, "nothing to replay: .* ends"),
+        (HEAD + b'{"type": "clus', "nothing to replay: .* is truncated"),
         (HEAD + b'{"type": "answer"}\n', "line 2 of"),
         (HEAD.replace(b'"version":1', b'"version":2'), "version 2"),
     ],
@@ -151,4 +151,4 @@ def test_a_full_disk_ends_the_recording_and_nothing_else(
         monkeypatch.setattr(os, "write", full)
         for name in ("n1", "n2"):
             recorder.record(answered(name, BEGAN_MS))
-    assert recorder.problem == "the recording stopped: No space left on device"
+    assert recorder.problem == "recording stopped: No space left on device"

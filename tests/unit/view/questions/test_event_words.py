@@ -58,27 +58,27 @@ def test_events_that_tell_of_one_thing_share_a_sentence() -> None:
         told("n1", "sibling_created", key="a"),
         told("n2", "sibling_created", key="a"),
         told("n1", "sibling_created", key="b"),
-        told("n1", "hint_stored", target="n3", queued=1),
-        told("n2", "hint_stored", target="n4", queued=5),
-        told("n1", "hint_stored", target="n3", queued=9),
-        told("n1", "hint_stored", target="n4", queued=1),
+        told("n1", "hint_stored", target="n3", count=1, queued=1),
+        told("n2", "hint_stored", target="n4", count=1, queued=5),
+        told("n1", "hint_stored", target="n3", count=1, queued=9),
+        told("n1", "hint_stored", target="n4", count=1, queued=1),
         told("n1", "fault_set", fault="f1", fault_kind="drop", links=["n1>n2"]),
         told("n2", "fault_set", fault="f1", fault_kind="drop", links=["n1>n2"]),
     ]
     assert sentences(*events) == [
-        "n1 has concurrent versions of b, and of 1 more",
-        "n1 keeps writes for n3, 9 by now  (2 events)",
-        "n1 keeps writes for n4, 1 by now  (also n2)",
-        "n2 has an active fault: drop n1>n2  (also n1)",
+        "n1 has siblings for b and 1 other key",
+        "n1 stored 1 hint for n3 (9 pending)  (2 events)",
+        "n1 stored 1 hint for n4 (1 pending)  (also n2)",
+        "n2 applied a fault (drop) to n1>n2  (also n1)",
     ]
 
 
 def test_one_thing_is_told_in_the_singular() -> None:
     for count, what in ((1, "1 key"), (2, "2 keys")):
         sentence = plain_words([told("n1", "keys_repaired", count=count, peer="n2")])
-        assert sentence == f"n1 merged {what} with n2"
-    one = told("n1", "hint_delivered", target="1 keys", queued=1)
-    assert plain_words([one]) == "n1 delivered writes to 1 keys, 1 is left"
+        assert sentence == f"n1 repaired {what} with n2"
+    one = told("n1", "hint_delivered", target="1 keys", count=1, queued=1)
+    assert plain_words([one]) == "n1 delivered 1 hint to 1 keys (1 pending)"
 
 
 def test_a_long_list_is_told_by_its_beginning() -> None:
@@ -94,8 +94,8 @@ def briefly(*events: NodeEvent) -> list[str]:
 
 def test_two_kills_among_twelve_nodes_are_two_lines() -> None:
     assert sentences(*absence("n3", "n7")) == [
-        "n3 is down: connection closed  (n1,n2,n4..n6,n8..n12 say so)",
-        "n7 is down: connection closed  (n1,n2,n4..n6,n8..n12 say so)",
+        "n3 is down: connection closed  (reported by n1,n2,n4..n6,n8..n12)",
+        "n7 is down: connection closed  (reported by n1,n2,n4..n6,n8..n12)",
     ]
 
 
@@ -118,7 +118,7 @@ def test_who_still_misses_a_node_while_others_hear_of_it_tells_of_the_old_absenc
 
 def test_a_single_suspicion_is_told_by_who_has_it() -> None:
     event = told("n1", "member_suspected", member="n2", because="no direct contact")
-    assert sentences(event) == ["n1 suspects n2: no direct contact"]
+    assert sentences(event) == ["n1 marked n2 suspect: no direct contact"]
 
 
 def test_the_same_much_later_is_news() -> None:

@@ -123,7 +123,7 @@ def test_a_second_life_goes_on_in_the_log_where_the_first_ended() -> None:
 
 
 def test_a_clock_is_read_by_people_with_the_life_apart_from_the_count() -> None:
-    assert clock_text({"n2": 3, "n1": LIFE + 7}) == "n1:7 (life 2) n2:3"
+    assert clock_text({"n2": 3, "n1": LIFE + 7}) == "n1:7 (gen 2) n2:3"
 
 
 @given(runs(), st.randoms(use_true_random=False), st.lists(st.integers(0, 9), min_size=3))

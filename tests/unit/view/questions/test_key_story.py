@@ -27,25 +27,30 @@ def test_a_write_comes_after_all_that_it_had_seen_whatever_the_clocks_say() -> N
 
 def test_a_sentence_says_what_was_seen_what_was_not_and_who_keeps_it() -> None:
     alone, beside, last = map(sentence_of, told(writes_in([FIRST, BESIDE, LAST])))
-    assert "having seen nothing of the key" in alone
-    assert "n4 stands in for n1 and keeps a hint" in alone
-    assert "It had not seen n3:1: both are kept as siblings" in beside
-    assert last.startswith("a client of n1 deleted the key as n1:2, having seen n3:1 and n1:1")
+    assert alone.splitlines() == [
+        "n3 coordinated write n3:1.",
+        "Write n3:1 had not seen any earlier version.",
+        "n1 and n2 acknowledged the write.",
+        "n4 acted as a fallback node for n1 and stored a hint.",
+    ]
+    assert "Write n1:1 had not seen n3:1, so both are kept as siblings." in beside
+    assert last.startswith("n1 coordinated delete n1:2.\nDelete n1:2 replaced n3:1 and n1:1")
 
 
 def test_two_writes_that_had_seen_the_same_one_are_both_told_so() -> None:
     left = written("n1", 1000, 2, version=[["n1", 2]])
     right = written("n3", 1001, 1, version=[["n1", 1], ["n3", 1]])
     _, first, second = map(sentence_of, told(writes_in([FIRST, left, right])))
-    assert "having seen n1:1, which it replaces" in first
-    assert "having seen n1:1. It had not seen n1:2: both are kept as siblings" in second
+    assert "replaced n1:1, which it had seen" in first
+    assert "had seen n1:1.\nWrite n3:1 had not seen n1:2, so both are kept as siblings" in second
 
 
 def test_a_blind_put_has_not_seen_the_one_before_it_at_the_same_node() -> None:
     blind = written("n1", 1000, 2, version=[["n1", 2]], unseen=[["n1", 1, 1]], how="blind")
     _, second = map(sentence_of, told(writes_in([FIRST, blind])))
-    assert "kept as siblings, as --blind asks for" in second
-    assert "having seen nothing of the key. It had not seen n1:1: both are kept" in second
+    _, unseen, cause, _ = second.splitlines()
+    assert unseen == "Write n1:2 had not seen n1:1, so both are kept as siblings."
+    assert cause.startswith("The client used --blind")
 
 
 def test_a_blind_put_stands_where_it_was_made_though_it_has_seen_fewer_writes() -> None:
@@ -58,10 +63,10 @@ def test_a_blind_put_stands_where_it_was_made_though_it_has_seen_fewer_writes() 
 
 def test_writes_that_are_not_told_of_are_not_made_up() -> None:
     [only] = told(writes_in([LAST]))
-    assert "earlier writes, which are not recorded" in sentence_of(only)
+    assert "earlier writes that are not in the event log" in sentence_of(only)
 
 
 def test_what_became_of_the_copies_is_told_in_between() -> None:
-    home = NodeEvent(1, "n4", 1, 1, "hint_delivered", {"target": "n1", "queued": 0})
-    assert other_sentence(home) == "n4 delivered writes to n1, 0 are left."
+    home = NodeEvent(1, "n4", 1, 1, "hint_delivered", {"target": "n1", "count": 1, "queued": 0})
+    assert other_sentence(home) == "n4 delivered 1 hint to n1 (0 pending)."
     assert other_sentence(FIRST) == ""

@@ -23,7 +23,7 @@ def test_the_way_down_and_up_again_passes_the_same_places() -> None:
         places.append(below)
     assert places[-1].level is Level.KEYS
     assert places[-1].entered(0) is None
-    assert places[-1].path == ["root", "group 96-127", "partition 100", "leaf 17"]
+    assert places[-1].path == ["root", "group 96-127", "range 100", "leaf 17"]
     for above, below in zip(places[-2::-1], places[:0:-1], strict=True):
         assert below.left() == above
     assert places[0].left() is None

@@ -116,22 +116,21 @@ def test_a_node_that_is_rebuilt_serves_only_what_it_has_back() -> None:
 def test_where_sides_overlap_those_are_named_who_reach_exactly_these() -> None:
     reach = reach_of(["n1", "n2", "n3"], frozenset([("n1", "n3"), ("n3", "n1")]))
     outlook = cluster_outlook(ring_of(), QuorumConfig(3, 2, 2), reach)
-    names = [describe_side(side).partition(": ")[0] for side in outlook.sides]
-    assert names == ["n2 (with n1,n3)", "n1 (with n2)", "n3 (with n2)"]
+    names = [describe_side(side).partition(" can")[0] for side in outlook.sides]
+    assert names == ["n2 (reaching n1,n3)", "n1 (reaching n2)", "n3 (reaching n2)"]
 
 
 @pytest.mark.parametrize(
     ("side", "mode", "sentence"),
     [
-        (NAMES, "sloppy", "n1,n2,n3,n4,n5: writes everywhere; reads everywhere."),
+        (NAMES, "sloppy", "n1,n2,n3,n4,n5 can read and write all keys."),
         (
             ("n1", "n2"),
             "sloppy",
-            "n1,n2: writes everywhere; reads of old keys in 27 % of the ring, "
-            "of new ones everywhere.",
+            "n1,n2 can write all keys, and read 27% of existing keys and all new keys.",
         ),
-        (("n1",), "sloppy", "n1: no writes; no reads."),
-        ((), "strict", "nobody: no writes; no reads."),
+        (("n1",), "sloppy", "n1 cannot read or write any keys."),
+        ((), "strict", "This side cannot read or write any keys."),
     ],
 )
 def test_a_side_is_described_in_one_sentence(
@@ -148,8 +147,7 @@ def test_the_description_never_rounds_something_away() -> None:
         outlook, writes_full=0, writes_degraded=1, no_writes=1023, reads=1023, reads_stand_ins=1
     )
     assert describe_side(almost) == (
-        "n1,n2,n3,n4: writes in 1 % of the ring; reads of old keys in 99 % of the ring, "
-        "of new ones everywhere."
+        "n1,n2,n3,n4 can write 1% of keys, and read 99% of existing keys and all new keys."
     )
 
 
