@@ -8,9 +8,10 @@ and notes. A process of its own takes longer, and leaves the terminal of this on
 from __future__ import annotations
 
 import io
+import os
 import sys
-from collections.abc import Callable, Sequence
-from contextlib import redirect_stderr, redirect_stdout
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from signal import SIGINT
 from subprocess import PIPE, Popen, TimeoutExpired
 from typing import Any, NamedTuple
@@ -23,6 +24,8 @@ from kvctl.output.text.command_lines import wants_json
 
 LOOK_INTERVAL_S = 0.2
 KVCTL = (sys.executable, "-P", "-m", "kvctl")
+CLUSTER_VARIABLE = "KVCTL_CLUSTER"
+"""Selects the cluster. With `-c`, hints would repeat an option that the transcript lacks."""
 
 
 class CommandResult(NamedTuple):
@@ -72,8 +75,8 @@ def run_here(cluster: str, arguments: Sequence[str], stdin: bytes) -> CommandRes
     stdin_before = sys.stdin
     sys.stdin = io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
     try:
-        with redirect_stdout(out), redirect_stderr(err):
-            code = main([*_options(cluster), *arguments])
+        with redirect_stdout(out), redirect_stderr(err), variable_set(CLUSTER_VARIABLE, cluster):
+            code = main(_with_options(cluster, arguments))
     finally:
         sys.stdin = stdin_before
     if code == ExitCode.INTERRUPTED:
@@ -94,8 +97,9 @@ def run_apart(
     It is interrupted when `is_left` becomes true.
     """
     was_left, unsent = is_left(), stdin or None
-    line = [*program, *_options(cluster), *arguments]
-    with Popen(line, stdin=PIPE, stdout=PIPE, stderr=PIPE) as process:
+    line = [*program, *_with_options(cluster, arguments)]
+    env = os.environ | {CLUSTER_VARIABLE: cluster}
+    with Popen(line, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=env) as process:
         while True:
             try:
                 out, err = process.communicate(unsent, timeout=LOOK_INTERVAL_S)
@@ -108,8 +112,24 @@ def run_apart(
                 return CommandResult(process.returncode, out, err.decode("utf-8", "replace"))
 
 
-def _options(cluster: str) -> tuple[str, ...]:
-    return ("--cluster", cluster, "--output", "table", "--no-color")
+def _with_options(cluster: str, arguments: Sequence[str]) -> list[str]:
+    # `check` ignores the environment variable and starts its own cluster unless it gets -c.
+    selected = ("--cluster", cluster) if list(arguments[:1]) == ["check"] else ()
+    return [*selected, "--output", "table", "--no-color", *arguments]
+
+
+@contextmanager
+def variable_set(name: str, value: str) -> Iterator[None]:
+    """Set an environment variable for the duration of a `with` block."""
+    before = os.environ.get(name)
+    os.environ[name] = value
+    try:
+        yield
+    finally:
+        if before is None:
+            del os.environ[name]
+        else:
+            os.environ[name] = before
 
 
 def _content(stream: io.TextIOWrapper) -> bytes:

@@ -16,7 +16,7 @@ from kvctl.cli.demos.command import CommandResult
 from kvctl.output.text.command_lines import wants_json
 
 VALUE_SHOWN_MAX = 110
-TEXT_SHOWN_MAX = 32
+TEXT_SHOWN_MAX = 48
 """Length limit for a string inside a list or object."""
 FIELD_SHOWN_MAX = 400
 """Length limit for a string that `show` selects directly."""

@@ -10,15 +10,15 @@ changes to nodes and links.
 
 from __future__ import annotations
 
-import os
 import secrets
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from typing import Literal
 
 import msgspec
 
+from kvctl.cli.demos.command import variable_set
 from kvctl.cli.demos.scenario import Scenario
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster_directory import open_cluster
@@ -129,15 +129,6 @@ def _words(config: ClusterConfig) -> str:
     return f"{nodes}, N={quorum.n} R={quorum.r} W={quorum.w}, {quorum.mode} quorum"
 
 
-@contextmanager
-def home_set_to(path: str) -> Iterator[None]:
+def home_set_to(path: str) -> AbstractContextManager[None]:
     """`KVCTL_HOME` of this process points to `path` for the length of a `with` block."""
-    before = os.environ.get(HOME_VARIABLE)
-    os.environ[HOME_VARIABLE] = path
-    try:
-        yield
-    finally:
-        if before is None:
-            del os.environ[HOME_VARIABLE]
-        else:
-            os.environ[HOME_VARIABLE] = before
+    return variable_set(HOME_VARIABLE, path)

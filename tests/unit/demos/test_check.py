@@ -77,15 +77,15 @@ def test_a_failed_check_says_what_was_found_and_what_should_have_been() -> None:
     finding = judge(check("acked", contains="n2"), DOCUMENT, Variables({}), step=4, refutes=True)
     assert finding.step == 4
     assert finding.found == ["n1", "n5"]
-    assert finding.problem == 'it should contain "n2"'
+    assert finding.problem == 'expected a value containing "n2"'
 
 
 @pytest.mark.parametrize(
     ("one", "words"),
     [
-        (check("a"), "exactly one comparison, not 0"),
-        (check("a", equals=1, at_least=1), "exactly one comparison, not 2"),
-        (msgspec.structs.replace(check("a", equals=1), claim=" "), "needs a claim"),
+        (check("a"), "exactly one comparison, but has 0"),
+        (check("a", equals=1, at_least=1), "exactly one comparison, but has 2"),
+        (msgspec.structs.replace(check("a", equals=1), claim=" "), "empty `claim`"),
     ],
 )
 def test_a_check_that_makes_no_sense_is_refused(one: Check, words: str) -> None:

@@ -14,16 +14,15 @@ import pytest
 from kvctl.cli.app import main
 from kvctl.cli.demos import performance
 from kvctl.cli.demos.claims.check import CheckResult, Verdict
-from kvctl.cli.demos.claims.variables import Variables
 from kvctl.cli.demos.command import CommandResult, run_here
-from kvctl.cli.demos.rendering import command_line, output_lines
-from kvctl.cli.demos.runner import Result
+from kvctl.cli.demos.rendering import transcript
+from kvctl.cli.demos.runner import Result, Runner
 from kvctl.cli.demos.scenario import Scenario, parse_scenario
 from kvctl.cli.demos.stage import Stage, home_set_to, standing_stage
 from kvctl.cli.demos.telling.narrator import Narrator
 from kvctl.errors import ClusterNotFoundError, ContradictionError
 from kvctl.output.terminal.output import Output, OutputFormat
-from kvctl.output.text.escaping import printable
+from kvctl.output.text.escaping import command, printable
 
 
 @pytest.fixture(autouse=True)
@@ -97,6 +96,19 @@ def test_a_command_inside_this_process_leaves_the_streams_as_they_were() -> None
     assert outcome.document(["get", "k", "-o", "json"])["error"]["kind"] == "no_such_cluster"
 
 
+def test_a_command_gets_its_cluster_without_an_option_that_hints_would_repeat(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def echo(arguments: list[str]) -> int:
+        sys.stdout.write(f"{os.environ['KVCTL_CLUSTER']} {'mine' in arguments}")
+        return 0
+
+    monkeypatch.setattr("kvctl.cli.demos.command.main", echo)
+    assert run_here("mine", ["get", "k"], b"").stdout == b"mine False"
+    assert run_here("mine", ["check"], b"").stdout == b"mine True", "or it starts its own"
+    assert "KVCTL_CLUSTER" not in os.environ
+
+
 def test_an_interrupted_command_interrupts_the_play(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kvctl.cli.demos.command.main", lambda arguments: 130)
     with pytest.raises(KeyboardInterrupt):
@@ -150,34 +162,106 @@ def test_the_home_of_a_play_is_set_back_even_after_a_failure(
 # ------------------------------------------------------------------ rendering
 
 
-def test_a_long_value_from_a_variable_keeps_its_name() -> None:
-    variables = Variables({"seen": "A" * 60, "node": "n1"})
-    line = command_line(
-        ["put", "a", "two words", "--context", "$seen", "--via", "$node"], variables
-    )
-    assert line == "kvctl put a 'two words' --context \"$seen\" --via n1"
+def narrated(
+    capfdbinary: pytest.CaptureFixture[bytes], steps: str, *answers: CommandResult
+) -> list[str]:
+    """Run the steps against scripted answers and return the nonblank lines of the transcript."""
+    scenario = parse_scenario(f"title = 't'\n{steps}", source="s")
+    narrator = Narrator(Output(OutputFormat.PLAIN), by_step=False)
+    runner = Runner(scenario, Mock(side_effect=answers), narrator, keys={})
+    runner.play()
+    runner.tidy_up()
+    return [line[7:] for line in capfdbinary.readouterr().out.decode().splitlines() if line]
+
+
+def test_the_transcript_shows_values_instead_of_variables(
+    capfdbinary: pytest.CaptureFixture[bytes],
+) -> None:
+    steps = """
+    [[step]]
+    run = "kvctl get k -o json"
+    let = { seen = "context", node = "coordinator" }
+    [[step]]
+    run = "kvctl put k 'two words' --context $seen"
+    [[step]]
+    run = "kvctl kill $node"
+    """
+    read = json.dumps({"context": "A" * 60, "coordinator": "n1"})
+    answers = CommandResult(0, read.encode(), ""), CommandResult(0, b"", "")
+    assert narrated(capfdbinary, steps, *answers, CommandResult(2, b"", "")) == [
+        "$ kvctl get k -o json",
+        read,
+        f"$ kvctl put k 'two words' --context {'A' * 60}",
+        "$ kvctl kill n1",
+        "# check inconclusive: `kvctl kill n1` succeeds",
+        "#   expected exit code 0, got 2 (usage error)",
+    ]
+
+
+def test_everything_that_a_command_did_not_print_is_a_comment(
+    capfdbinary: pytest.CaptureFixture[bytes],
+) -> None:
+    steps = f"""
+    [[step]]
+    run = "kvctl load - -o json"
+    input = {{ count = 3, line = "record $n" }}
+    within = "5s"
+    show = ["acked"]
+    check = [{{ claim = "{"a long claim " * 20}", value = "acked", equals = 1 }}]
+    [[finally]]
+    run = "kvctl heal"
+    """
+    answers = CommandResult(0, b'{"acked":1}', "a warning\n"), CommandResult(0, b"healed\n", "")
+    lines = narrated(capfdbinary, steps, *answers)
+    assert [line for line in lines if not line.startswith("# ")] == [
+        "$ kvctl load - -o json  # retried for up to 5s",
+        "a warning",
+        "$ kvctl heal",
+        "healed",
+    ]
+    assert "# standard input: 3 lines, starting with record 1" in lines
+    assert "#   acked  1" in lines
 
 
 def test_json_is_laid_out_one_field_a_line() -> None:
-    document = {"version": [["n1", 2], ["n2", 1]], "context": "x" * 99, "degraded": True}
+    document = {"version": [["n1", 2], ["n2", 1]], "values": ["a, b", "c"], "degraded": True}
     outcome = CommandResult(0, json.dumps(document).encode(), "")
     arguments = ["put", "a", "b", "-o", "json"]
-    assert output_lines(outcome, arguments, None) == [
-        "version   n1:2, n2:1",
-        f"context   {'x' * 29}...",
-        "degraded  yes",
-    ]
-    assert output_lines(outcome, arguments, ["version[0][0]"]) == ["version[0][0]  n1"]
-    assert output_lines(outcome, arguments, ["hits"]) == ["hits  (there is no hits)"]
-    assert output_lines(outcome, arguments, []) == []
+    assert transcript(outcome, arguments, [*document, "hits"]) == (
+        [],
+        [
+            "summary of the JSON output:",
+            "  version   n1:2, n2:1",
+            '  values    "a, b", c',
+            "  degraded  true",
+            "  hits      (field 'hits' not found)",
+        ],
+    )
+    assert transcript(outcome, arguments, None) == ([json.dumps(document)], [])
+    assert transcript(outcome, arguments, []) == ([], ["output omitted"])
+    assert transcript(outcome, ["get", "a"], []) == ([], ["output omitted"])
 
 
 def test_a_long_output_is_shown_in_part_and_an_error_as_a_sentence() -> None:
-    long = CommandResult(0, b"line\n" * 40, "a note.\n")
-    lines = output_lines(long, ["scan"], None)
-    assert lines[-2:] == ["... and 24 more lines", "a note."]
-    refused = CommandResult(3, b"", '{"error":{"code":3,"kind":"u","message":"no.","hint":""}}\n')
-    assert output_lines(refused, ["put", "a", "b", "-o", "json"], None) == ["error: no."]
+    long = CommandResult(0, b"line\n" * 40, "a note\n")
+    assert transcript(long, ["scan"], None) == (
+        [*["line"] * 16, "a note"],
+        ["24 more lines of output omitted"],
+    )
+    error = '{"error":{"code":3,"kind":"u","message":"no quorum","hint":""}}'
+    refused, arguments = CommandResult(3, b"", f"{error}\n"), ["put", "a", "b", "-o", "json"]
+    assert transcript(refused, arguments, None) == ([error], [])
+    assert transcript(refused, arguments, ["acked"]) == ([], ["error on stderr: no quorum"])
+
+
+def test_results_in_the_lab_are_shown_as_commentary(
+    capfdbinary: pytest.CaptureFixture[bytes], tmp_path: Path
+) -> None:
+    file = tmp_path / "mine.toml"
+    file.write_text("title='t'\nstep=[{run='kvctl put k milk'}, {run='kvctl get k', exit=0}]")
+    code, out, _ = run(capfdbinary, "run", str(file), "--lab")
+    assert code == 0
+    assert "$ kvctl get k\n       # simulated result:\n       #   milk\n" in out
 
 
 # ------------------------------------------------------------------ telling
@@ -191,7 +275,9 @@ def test_by_step_the_narrator_waits_for_enter_until_the_input_ends(
     for number in range(1, 6):
         narrator.on_step(number, 5, f"words {number}")
     out, err = capfdbinary.readouterr()
-    assert err.decode().count("Enter goes on") == 2, "once answered, once at the end of the input"
+    assert err.decode().count("Press Enter to continue") == 2, (
+        "once answered, once at the end of the input"
+    )
     assert [line for line in out.decode().splitlines() if line] == [
         f"{number}/5    words {number}" for number in range(1, 6)
     ]
@@ -201,11 +287,11 @@ def test_a_refuted_claim_is_told_with_what_was_found(
     capfdbinary: pytest.CaptureFixture[bytes],
 ) -> None:
     narrator = Narrator(Output(OutputFormat.PLAIN), by_step=False)
-    narrator.on_result(CheckResult(1, "it is so", Verdict.NO, ["a"], "it should equal 1"))
+    narrator.on_result(CheckResult(1, "it is so", Verdict.NO, ["a"], "expected 1"))
     out, _ = capfdbinary.readouterr()
     assert [line.strip() for line in out.decode().splitlines()] == [
-        "NO        it is so",
-        "found a, it should equal 1",
+        "# check failed: it is so",
+        "#   expected 1, got a",
     ]
 
 
@@ -222,11 +308,11 @@ def test_nothing_that_a_play_tells_drives_the_terminal(
     scenario = Scenario(title=evil(), question=evil(), steps=[])
     narrator.opening(scenario, [evil()])
     narrator.on_step(1, 1, evil())
-    narrator.on_output(output_lines(CommandResult(0, evil().encode(), evil()), ["get"], None))
-    narrator.on_names({"a": evil()})
+    narrator.on_output(transcript(CommandResult(0, evil().encode(), evil()), ["get"], None).output)
+    narrator.on_notes([evil()])
     narrator.on_result(CheckResult(1, evil(), Verdict.NO, [evil()], evil()))
     narrator.closing(Result("", Verdict.HOLDS, evil(), 1, [], 0.1), evil(), [], by_hand=False)
-    narrator.on_command(command_line(["put", "\x1b[2J"], Variables({})), 0.0)
+    narrator.on_command(command("kvctl", "put", "\x1b[2J"), 0.0)
     out, _ = capfdbinary.readouterr()
     assert out.decode().replace("\n", "").isprintable()
     for words in told:

@@ -34,9 +34,9 @@ def test_a_demo_holds_in_the_lab(name: str) -> None:
         (("kill n1", "wipe n1"), ""),
         (("kill n1 n2", "start n1"), ""),
         (("isolate @a", "link n1>@b --drop"), ""),
-        (("start n9",), "there is no node 'n9'."),
-        (("kill @a", "put cart milk --dc a"), "n1 is down."),
-        (("put cart milk", "resolve cart"), "only to a value."),
+        (("start n9",), "unknown node 'n9'"),
+        (("kill @a", "put cart milk --dc a"), "n1 is down"),
+        (("put cart milk", "resolve cart"), "requires --value"),
     ],
 )
 def test_commands_that_no_demo_has_are_taken_or_refused(
@@ -50,5 +50,5 @@ def test_commands_that_no_demo_has_are_taken_or_refused(
 
 def test_a_data_center_with_a_long_name_is_refused() -> None:
     cluster = ScenarioCluster(dc={"eu": 1, "us": 1})
-    with pytest.raises(ConfigError, match="one letter"):
+    with pytest.raises(ConfigError, match="single-letter"):
         run_of(replace(shipped_scenario("quorums"), cluster=cluster))

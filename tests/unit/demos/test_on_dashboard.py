@@ -48,10 +48,11 @@ def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> N
         teller.on_output(["1", "2", "3", "cart\tbread", "5"])
         teller.on_step(2, 3, "")
         teller.on_command("kvctl conflicts", 0)
+        teller.on_notes(["output omitted"])
         teller.on_result(CheckResult(2, "one version", Verdict.HOLDS))
         teller.on_step(3, 3, "Now the end.")
         teller.closing(
-            Result("two", Verdict.HOLDS, "all 1 checks held.", 3, [], 1.0), "Both are\nkept."
+            Result("two", Verdict.HOLDS, "1 check passed", 3, [], 1.0), "Both are\nkept."
         )
 
     async def scenario(dashboard: Dashboard) -> None:
@@ -65,17 +66,19 @@ def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> N
                 "$ kvctl put cart bread",
                 *"123",
                 "cart  bread",
+                "# 1 more line of output omitted",
                 "$ kvctl conflicts",
-                "holds     one version",
+                "# output omitted",
+                "# check passed: one version",
             ]
-            assert "Two writers, 1 of 3" in dashboard.text
+            assert "Two writers (step 1 of 3)" in dashboard.text
             assert dashboard.app.page.NAME == "conflicts", "it shows what the command is about"
             await dashboard.press("n")
             await dashboard.until(lambda: "Now the end." in dashboard.text)
             await dashboard.until(lambda: story.hint == GO_ON)
             await dashboard.pilot.click("#story")
             playing.result(10)
-            assert told(story) == ["all 1 checks held.", "Both are kept."]
+            assert told(story) == ["1 check passed", "Both are kept."]
 
     run_dashboard(scenario, *busy_cluster(), story=story)
 

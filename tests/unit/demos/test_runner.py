@@ -85,20 +85,30 @@ def play(text: str, **scripts: list[CommandResult]) -> Result:
 @pytest.mark.parametrize(
     ("faults", "answer", "verdict", "reason"),
     [
-        (HIT, said(BOTH), Verdict.HOLDS, "all 2 checks held."),
+        (HIT, said(BOTH), Verdict.HOLDS, "all 2 checks passed"),
         (
             HIT,
             said(ONE),
             Verdict.NO,
-            'step 2, not so that both are there: found a, it should be, in any order, ["a","b"].',
+            'check failed in step 2: both are there; expected ["a","b"] in any order, got a',
         ),
-        (UNHIT, said(BOTH), Verdict.UNDECIDED, "step 1, not so that the fault hit: found 0"),
+        (
+            UNHIT,
+            said(BOTH),
+            Verdict.UNDECIDED,
+            "check inconclusive in step 1: the fault hit; expected at least 1, got 0",
+        ),
         # Nothing was read.
-        (HIT, refused(3, "unavailable"), Verdict.UNDECIDED, "step 2, "),
-        (HIT, refused(5, "unreachable"), Verdict.UNDECIDED, "step 2, "),
-        (HIT, refused(124, "timeout"), Verdict.UNDECIDED, "step 2, "),
-        (HIT, CommandResult(0, b"not JSON\n", ""), Verdict.UNDECIDED, "step 2, "),
-        (HIT, said({"other": 1}), Verdict.UNDECIDED, "step 2, "),
+        (HIT, refused(3, "unavailable"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
+        (HIT, refused(5, "unreachable"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
+        (HIT, refused(124, "timeout"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
+        (
+            HIT,
+            CommandResult(0, b"not JSON\n", ""),
+            Verdict.UNDECIDED,
+            "check inconclusive in step 2: ",
+        ),
+        (HIT, said({"other": 1}), Verdict.UNDECIDED, "check inconclusive in step 2: "),
     ],
 )
 def test_a_play_ends_at_the_first_claim_that_does_not_hold(
@@ -116,8 +126,8 @@ def test_a_command_that_fails_without_an_expectation_leaves_it_undecided() -> No
     result = play(text, kill=[CommandResult(2, b"", "error: there is no node.\n")], ls=[said({})])
     assert result.verdict is Verdict.UNDECIDED
     assert result.reason == (
-        "step 1, not so that kill n9 can be run: it ended with 2 (the command line is wrong; "
-        "nothing was done), not 0 (done)."
+        "check inconclusive in step 1: `kvctl kill n9` succeeds; "
+        "expected exit code 0, got 2 (usage error)"
     )
 
 
@@ -192,7 +202,7 @@ def test_a_value_that_is_not_there_to_be_named_leaves_it_undecided() -> None:
     text = "title='t'\n[[step]]\nrun='kvctl where a -o json'\nlet={a='primaries[0]'}"
     result = play(text, where=[said({"primaries": []})])
     assert result.verdict is Verdict.UNDECIDED
-    assert "nothing to call $a" in result.reason
+    assert "cannot set variable 'a'" in result.reason
 
 
 def test_a_scenario_without_claims_tests_nothing() -> None:
@@ -234,7 +244,7 @@ def test_tidying_up_undoes_what_the_play_left() -> None:
     )
     runner = runner_of(TIDY, executor)
     assert runner.play().verdict is Verdict.NO
-    assert runner.tidy_up() == ["kvctl start --all ended with 124."]
+    assert runner.tidy_up() == ["cleanup command `kvctl start --all` exited with code 124"]
     assert executor.lines[2:] == ["heal f1", "start --all"]
 
 

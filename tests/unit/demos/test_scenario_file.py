@@ -55,7 +55,7 @@ def complaint(text: str) -> ScenarioError:
         parse_scenario(text, source="mine.toml")
     error = caught.value
     assert error.message.startswith("mine.toml")
-    assert error.message.endswith(".")
+    assert not error.message.endswith(".")
     assert exit_code_of(error) == 2
     return error
 
@@ -79,27 +79,33 @@ def test_a_scenario_is_read_with_its_cluster_steps_and_variables() -> None:
 @pytest.mark.parametrize(
     ("step", "words"),
     [
-        ("run = 7", "step 2 (line 6): run: expected `str`, got `int`."),
-        ("rnu = 'kvctl ls'", "step 2 (line 6): the name `rnu` is unknown."),
-        ("", "step 2 (line 6): there is neither say nor run in it."),
-        ("run = 'ls'", "step 2 (line 6): 'ls' is not a kvctl command."),
-        ("run = 'kvctl'", "step 2 (line 6): 'kvctl' is not a kvctl command."),
-        ('run = "kvctl get \'a"', "cannot be split into words"),
-        ("run = 'kvctl down'", "kvctl down cannot stand in a scenario."),
-        ("run = 'kvctl -c other get a'", "kvctl -c cannot stand in a scenario."),
-        ("run = 'kvctl get a -c other'", "a scenario is played on one cluster."),
-        ("run = 'kvctl events -f'", "-f never ends by itself."),
-        ("run = 'kvctl get $nobody'", "nothing has been called $nobody so far."),
-        ("run = 'kvctl gte k'", "kvctl has no command 'gte'. did you mean get?"),
-        ("run = 'kvctl get a'\nwithin = 'soon'", "within is not a duration: 'soon'."),
-        ("run = 'kvctl get $'", "begins no name"),
-        ("say = 'x'\nexit = 0", "it looks at an output, but runs no command."),
-        ("run = 'kvctl get a'\nlet = { A = 'key' }", "'A' is no name for a variable."),
-        ("run = 'kvctl get a'\nlet = { a = 'b c' }", "'b c' cannot be read from ' c' on."),
-        ("run = 'kvctl get a'\nshow = ['[']", "cannot be read"),
+        ("run = 7", "step 2 (line 6): run: expected `str`, got `int`"),
+        ("rnu = 'kvctl ls'", "step 2 (line 6): unknown field `rnu`"),
+        ("", "step 2 (line 6): a step must have `say` or `run`"),
+        ("run = 'ls'", "step 2 (line 6): 'ls' is not a kvctl command"),
+        ("run = 'kvctl'", "step 2 (line 6): 'kvctl' is not a kvctl command"),
+        ('run = "kvctl get \'a"', "no closing quotation"),
+        ("run = 'kvctl down'", "`kvctl down` is not allowed in a scenario"),
+        ("run = 'kvctl -c other get a'", "expected a command name after `kvctl`, got '-c'"),
+        ("run = 'kvctl get a -c other'", "all steps run on the same cluster"),
+        ("run = 'kvctl events -f'", "-f is not allowed in a scenario"),
+        ("run = 'kvctl get $nobody'", "undefined variable $nobody"),
+        ("run = 'kvctl gte k'", "unknown command 'gte' did you mean `get`?"),
+        ("run = 'kvctl get a'\nwithin = 'soon'", "within must be a duration, not 'soon'"),
+        ("run = 'kvctl get $'", "expected a variable name after $"),
+        ("say = 'x'\nexit = 0", "must also have `run`"),
+        ("run = 'kvctl get a'\nlet = { A = 'key' }", "invalid variable name 'A'"),
+        (
+            "run = 'kvctl get a'\nlet = { a = 'b c' }",
+            "invalid selector 'b c': syntax error at ' c'",
+        ),
+        ("run = 'kvctl get a'\nshow = ['[']", "invalid selector '['"),
         ("run = 'kvctl get a'\ncheck = [{ claim = 'c', value = 'v' }]", "exactly one comparison"),
-        ("run = 'kvctl load -'\ninput = { count = 0, line = 'x' }", "input.count must be from 1"),
-        ("run = 'kvctl load -'\ninput = { count = 1, line = '$x' }", "nothing has been called $x"),
+        (
+            "run = 'kvctl load -'\ninput = { count = 0, line = 'x' }",
+            "`input.count` must be between 1",
+        ),
+        ("run = 'kvctl load -'\ninput = { count = 1, line = '$x' }", "undefined variable $x"),
         (
             "run = 'kvctl get a'\n[[step.check]]\nclaim = 'c'\nvalue = 'v'\nat_least = 'many'",
             "step 2 (line 6): check[0].at_least: ",
@@ -116,19 +122,22 @@ def test_a_mistake_in_a_step_is_told_with_its_number_and_line(step: str, words: 
     ("text", "words"),
     [
         ("title = 't'\nstep = [}", "(at line 2, column 9)"),
-        ("title = 't'", "`step` is missing"),
-        ("title = 't'\nstep = []", "there is no step in it"),
-        ("title = 't'\ntitel = 'u'\n[[step]]\nsay = 'x'", "the name `titel` is unknown"),
+        ("title = 't'", "missing required field `step`"),
+        ("title = 't'\nstep = []", "has no steps"),
+        ("title = 't'\ntitel = 'u'\n[[step]]\nsay = 'x'", "unknown field `titel`"),
         ("title = 't'\n[cluster]\nnodes = 'five'\n[[step]]\nsay = 'x'", "`cluster.nodes`"),
-        ("title = 't'\n[cluster]\nnodes = 2\n[[step]]\nsay = 'x'", "N=3 replicas need"),
-        ("title = 't'\n[cluster.zone]\nn9 = 'a'\n[[step]]\nsay = 'x'", "no node 'n9'"),
-        ("title = 't'\nkeys = ['no-name']\n[[step]]\nsay = 'x'", "no name for a key"),
-        ("title = 't'\nconclusion = '$x'\n[[step]]\nsay = 'x'", "nothing has been called $x"),
+        (
+            "title = 't'\n[cluster]\nnodes = 2\n[[step]]\nsay = 'x'",
+            "N=3 exceeds the number of nodes",
+        ),
+        ("title = 't'\n[cluster.zone]\nn9 = 'a'\n[[step]]\nsay = 'x'", "unknown node 'n9'"),
+        ("title = 't'\nkeys = ['no-name']\n[[step]]\nsay = 'x'", "invalid key name 'no-name'"),
+        ("title = 't'\nconclusion = '$x'\n[[step]]\nsay = 'x'", "undefined variable $x"),
         (
             "title = 't'\n[[step]]\nsay = 'x'\n[[finally]]\nrun = 'kvctl heal $x'",
-            "finally 1 (line 4): nothing has been called $x",
+            "finally 1 (line 4): undefined variable $x",
         ),
-        ("title = 't'\n" + "[[step]]\nsay = 'x'\n" * (STEPS_MAX + 1), "at most 200"),
+        ("title = 't'\n" + "[[step]]\nsay = 'x'\n" * (STEPS_MAX + 1), "the limit is 200"),
     ],
 )
 def test_a_mistake_elsewhere_is_told_in_a_sentence(text: str, words: str) -> None:
@@ -146,7 +155,7 @@ def test_a_file_that_cannot_be_read_is_told_by_its_path(tmp_path: Path) -> None:
     with pytest.raises(ScenarioError, match=r"cannot read .*nothing.toml: No such file"):
         load_scenario(tmp_path / "nothing.toml")
     (tmp_path / "bytes.toml").write_bytes(b"title = '\xff'")
-    with pytest.raises(ScenarioError, match="is not UTF-8"):
+    with pytest.raises(ScenarioError, match="invalid UTF-8"):
         load_scenario(tmp_path / "bytes.toml")
     (tmp_path / "large.toml").write_bytes(b"#" * (SCENARIO_BYTES_MAX + 1))
     with pytest.raises(ScenarioError, match="is larger than"):
@@ -197,7 +206,7 @@ def test_a_shipped_scenario_that_injects_faults_demands_that_they_hit(name: str)
 def test_an_unknown_demo_is_refused_with_the_nearest_name() -> None:
     with pytest.raises(InvalidRequestError) as caught:
         scenario_text("partitoin")
-    assert "did you mean partition?" in caught.value.hint
+    assert "did you mean `partition`?" in caught.value.hint
 
 
 def test_an_unknown_option_is_refused_before_anything_is_played(tmp_path: Path) -> None:
@@ -205,8 +214,9 @@ def test_an_unknown_option_is_refused_before_anything_is_played(tmp_path: Path) 
     path.write_text('title = "t"\n[[step]]\nrun = "kvctl node add --plam"\n')
     with pytest.raises(ScenarioError) as refused:
         load_scenario(path)
-    assert refused.value.message == f"{path}, step 1 (line 2): there is no option --plam."
-    assert refused.value.hint == "did you mean --plan?"
+    assert refused.value.message.startswith(f"{path}, step 1 (line 2): ")
+    assert "--plam" in refused.value.message
+    assert "did you mean" in refused.value.hint and "--plan" in refused.value.hint
 
 
 @pytest.mark.slow

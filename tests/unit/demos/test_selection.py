@@ -69,4 +69,5 @@ def test_what_is_not_there_is_not_false_but_nothing_to_look_at(text: str) -> Non
 def test_a_malformed_selection_is_refused_with_a_sentence(text: str) -> None:
     with pytest.raises(SelectionSyntaxError) as caught:
         check_selection(text)
-    assert caught.value.message.endswith(".")
+    assert (repr(text) if text else "empty selector") in caught.value.message
+    assert caught.value.hint
