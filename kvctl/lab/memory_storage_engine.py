@@ -139,7 +139,7 @@ class MemoryStorageEngine:
             return self._pending[place]
         if place in self._damaged:
             self._corrupt_reads += 1
-            raise CorruptRecordError(f"The record of {key!r} is damaged.")
+            raise CorruptRecordError(f"the record for key {key!r} is corrupt")
         return self._committed.get(place)
 
     def may_hold(self, placed: PlacedKeys) -> Collection[int]:
@@ -222,11 +222,11 @@ class MemoryStorageEngine:
         if not self._pending and not self._pending_metadata and not self.hints.pending:
             return
         if self._failed:
-            raise StorageError("An earlier commit failed; this engine cannot store any more.")
+            raise StorageError("the storage engine cannot accept writes after a failed commit")
         if self.fail_next_commit:
             self.fail_next_commit = False
             self._failed = True
-            raise StorageFullError("The disk is full while committing a turn.")
+            raise StorageFullError("commit failed: the disk is full")
         for witness in self.witnesses:
             witness.on_commit(self._pending)
         for place, record in self._pending.items():

@@ -145,7 +145,7 @@ class VirtualBatch:
                 else:
                     pending.reply = reply
             elif now_s >= pending.deadline:
-                pending.error = IndeterminateError("no answer in time.")
+                pending.error = IndeterminateError("request timed out")
             else:
                 continue
             del self._waiting[number]

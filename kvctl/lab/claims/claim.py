@@ -48,10 +48,10 @@ class Part(NamedTuple):
     def missing(self, measured: Measured) -> str:
         """Why it does not hold, "" if it does."""
         if measured.number is None:
-            return f"{self} is known once all has settled, and {measured.why}."
+            return f"{self} cannot be evaluated until the cluster converges: {measured.why}"
         if _SIGNS[self.sign](measured.number, self.number):
             return ""
-        return f"{self} is {measured.number:g}, not {self.sign} {self.number}: {measured.why}."
+        return f"expected {self} {self.sign} {self.number}, got {measured.number:g}: {measured.why}"
 
     def __str__(self) -> str:
         by = f" by {self.witness}" if self.witness else ""
@@ -63,7 +63,7 @@ class Finding(NamedTuple):
 
     holds: bool
     why: str
-    """One sentence: what makes it true, or what is missing."""
+    """A clause without a final period: what makes it true, or what is missing."""
 
 
 class Claim(NamedTuple):
@@ -101,7 +101,7 @@ class Claim(NamedTuple):
             if missing:
                 return Finding(False, missing)
             found.append(measured.why)
-        return Finding(True, f"{', and '.join(found)}.")
+        return Finding(True, "; ".join(found))
 
 
 def read_claim(text: str) -> Claim:
@@ -113,12 +113,12 @@ def read_claim(text: str) -> Claim:
 def _part(text: str) -> Part:
     found = _PART.fullmatch(text.strip())
     if found is None:
-        raise ClaimError(f"{text!r} is no claim.", hint=_possible())
+        raise ClaimError(f"invalid assertion {text!r}", hint=_possible())
     known = MEASURES.get(found["word"])
     if known is None:
-        raise ClaimError(f"there is no {found['word']!r} to claim.", hint=_possible())
+        raise ClaimError(f"unknown assertion function {found['word']!r}", hint=_possible())
     if found["witness"] and not known.takes_witness:
-        raise ClaimError(f"{known.word} takes no `by`.", hint=_possible())
+        raise ClaimError(f"{known.usage} does not accept `by NODE`", hint=_possible())
     number = 0 if found["number"] is None else int(found["number"])
     return Part(
         known.word, found["about"].strip(), found["witness"] or "", found["sign"] or ">", number
@@ -127,4 +127,4 @@ def _part(text: str) -> Part:
 
 def _possible() -> str:
     usages = ", ".join(one.usage for one in MEASURES.values())
-    return f"claims are about {usages}; each may be compared: siblings(cart) > 1."
+    return f"compare one of these functions to a number, as in `siblings(cart) > 1`: {usages}"

@@ -18,9 +18,9 @@ from kvctl.experiments.check.checkers.reads import (
 from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.experiments.check.history.operation import Operation, Outcome
 from kvctl.experiments.check.models import MODELS
-from kvctl.experiments.check.verdict import Finding
+from kvctl.experiments.check.verdict import Finding, Violation
 from kvctl.lab.claims.client_log import ClientLog, LoggedReply, LoggedRequest
-from kvctl.lab.steps.message_words import text_of
+from kvctl.lab.steps.message_words import NOTHING, text_of
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.siblings import decode_context, decode_object
 from kvctl_node.protocol.client_messages import (
@@ -45,6 +45,30 @@ def judge(
     if guarantee is Guarantee.RECENCY:
         return check_recency([account])
     return next(one for one in check_sessions([account]) if one.guarantee is guarantee)
+
+
+def describe(violation: Violation) -> str:
+    """Describe a violation that `judge` found, as a clause in the lab's terms."""
+    *_, earlier, read = violation.operations
+    if violation.guarantee is Guarantee.DELETES:
+        written = violation.operations[0]
+        value = "an old value" if written is earlier else _values(written)
+        return f"{value} reappeared after {_change(earlier)} was acknowledged"
+    if violation.guarantee is Guarantee.DURABILITY:
+        return f"{_change(earlier)} was acknowledged, but the replicas hold {_values(read)}"
+    if violation.guarantee is Guarantee.RECENCY:
+        return f"{read.process} read {_values(read)} after {_change(earlier)} was acknowledged"
+    return f"{read.process} read {_values(read)} after it had already read {_values(earlier)}"
+
+
+def _change(operation: Operation) -> str:
+    return "the delete" if operation.f == "delete" else f"the write of {operation.value}"
+
+
+def _values(operation: Operation) -> str:
+    if operation.siblings is not None:
+        return " | ".join("deleted" if name is None else str(name) for name in operation.siblings)
+    return NOTHING if operation.value is None else str(operation.value)
 
 
 class _Operations:

@@ -11,9 +11,10 @@ from typing import Final, NamedTuple
 
 from kvctl.cluster.node_names import check_names
 from kvctl.experiments.check.guarantees import Guarantee
-from kvctl.lab.claims.judgement import judge
+from kvctl.lab.claims.judgement import describe, judge
 from kvctl.lab.steps.message_words import HINTS, MERKLE, REQUESTS, copy_text, listed
 from kvctl.lab.steps.watched_cluster import WatchedCluster
+from kvctl.output.text.counts import counted
 from kvctl_node.causality.siblings import decode_object
 from kvctl_node.ownership.ring.key_hash import partition_of
 from kvctl_node.protocol.client_messages import ClientPut
@@ -55,6 +56,14 @@ class Measure(NamedTuple):
 # ---------------------------------------------------------------- what clients see
 
 
+_ANOMALIES: Final = {
+    Guarantee.DURABILITY: "lost writes",
+    Guarantee.DELETES: "resurrected values",
+    Guarantee.RECENCY: "stale reads",
+    Guarantee.MONOTONIC_READS: "non-monotonic reads",
+}
+
+
 def _violations(guarantee: Guarantee) -> Callable[[WatchedCluster, str, str], Measured]:
     """How often a guarantee was broken, at any time."""
 
@@ -81,9 +90,8 @@ def _judged(
 ) -> Measured:
     finding = judge(cluster.log, key.encode(), guarantee, finals)
     if not finding.violations:
-        return Measured(0, f"so far {guarantee} holds for {key}")
-    told = finding.violations[0].what.replace("process ", "").rstrip(".")
-    return Measured(finding.violated, told)
+        return Measured(0, f"no {_ANOMALIES[guarantee]} of {key} detected")
+    return Measured(finding.violated, describe(finding.violations[0]))
 
 
 def _copies(cluster: WatchedCluster, key: bytes) -> dict[str, bytes]:
@@ -98,19 +106,19 @@ def _unsettled(cluster: WatchedCluster, key: bytes) -> str:
         if host.node is None and not host.retired:
             return f"{host.name} is down"
     if cluster.faults:
-        return "links are cut"
+        return "some links are still cut"
     waiting = [one for one in cluster.air.flights if one.told.kind.group in _CARRYING]
     if waiting:
-        return f"{waiting[0].name} is under way"
+        return f"{waiting[0].name} is still in flight"
     for host in cluster.hosts.values():
         if key in host.storage.hints.by_key():
-            return f"{host.name} keeps a hint"
+            return f"{host.name} still holds a hint"
         if host.node is not None and host.node.parts.replica.unproven:
-            return f"{host.name} is still getting back what it held, which takes time: settle 10s"
+            return f"{host.name} is still rebuilding (try `settle 10s`)"
     copies = _copies(cluster, key)
     if len(set(copies.values())) > 1:
         told = [f"{name} has {copy_text(content)}" for name, content in copies.items()]
-        return f"its owners differ: {listed(told)}"
+        return f"the replicas differ ({', '.join(told)})"
     return ""
 
 
@@ -119,12 +127,12 @@ _CARRYING = (REQUESTS, HINTS, MERKLE)
 
 
 def _siblings(cluster: WatchedCluster, key: str, _: str) -> Measured:
-    most, why = 0, "nobody has it"
+    most, why = 0, f"no node stores {key}"
     for name in cluster.hosts:
         content = cluster.copy_at(name, key.encode())
         count = len(decode_object(content).versions) if content else 0
         if count > most:
-            most, why = count, f"{name} has {copy_text(content)}"
+            most, why = count, f"{name} has {key} = {copy_text(content)}"
     return Measured(most, why)
 
 
@@ -134,7 +142,7 @@ def _clients(cluster: WatchedCluster, key: str, _: str) -> Measured:
         for one in cluster.log.requests
         if isinstance(one.request, ClientPut) and one.request.key == key.encode()
     )
-    return Measured(len(writers), f"{listed(writers)} wrote {key}")
+    return Measured(len(writers), f"{listed(writers or ['no client'])} wrote {key}")
 
 
 # ---------------------------------------------------------------- what nodes believe
@@ -154,29 +162,33 @@ def _believing_down(cluster: WatchedCluster, name: str) -> list[str]:
 
 def _down(cluster: WatchedCluster, name: str, witness: str) -> Measured:
     found = [one for one in _believing_down(cluster, name) if witness in ("", one)]
-    return Measured(len(found), f"{listed(found)} {_takes(found)} {name} for down")
+    if witness and not found:
+        return Measured(0, f"{witness} does not consider {name} down")
+    return Measured(len(found), _considered_down(name, found))
 
 
-def _takes(names: list[str]) -> str:
-    return "take" if len(names) > 1 else "takes"
+def _considered_down(name: str, observers: list[str]) -> str:
+    return f"{listed(observers)} {'consider' if len(observers) > 1 else 'considers'} {name} down"
 
 
 def _runs(cluster: WatchedCluster, name: str, _: str) -> Measured:
     is_running = cluster.hosts[name].node is not None
-    return Measured(is_running, f"{name} {'runs' if is_running else 'is down'}")
+    return Measured(is_running, f"{name} is {'running' if is_running else 'down'}")
 
 
 def _unnoticed(cluster: WatchedCluster, name: str, _: str) -> Measured:
     if cluster.hosts[name].node is not None:
-        return Measured(0, f"{name} runs")
+        return Measured(0, f"{name} is running")
     dead = [one for one in cluster.hosts if one != name and cluster.hosts[one].node is None]
     if dead:
-        return Measured(0, f"{listed(dead)} must run, too, to notice anything")
+        return Measured(0, f"{listed(dead)} must be running to observe {name}")
     knowing = _believing_down(cluster, name)
     if knowing:
-        return Measured(0, f"{listed(knowing)} {_takes(knowing)} {name} for down")
+        return Measured(0, _considered_down(name, knowing))
     seconds = cluster.time_s - cluster.hosts[name].ended_s
-    return Measured(round(seconds, 3), f"{name} has been dead for {seconds:.0f} s")
+    return Measured(
+        round(seconds, 3), f"{name} crashed {seconds:.0f}s ago and has not been marked down"
+    )
 
 
 def _late_hints(cluster: WatchedCluster, name: str, _: str) -> Measured:
@@ -191,9 +203,9 @@ def _late_hints(cluster: WatchedCluster, name: str, _: str) -> Measured:
             keys = event.fields["keys"]
             late += sum(_last_written_ms(cluster, key) < began_ms for key in keys)
     if not late:
-        why = "has got no older hint yet" if began_ms else "still has its first disk"
+        why = "has received no hints from before the wipe" if began_ms else "has its original disk"
         return Measured(0, f"{name} {why}")
-    return Measured(late, f"{name} got {late} of its hints on a new disk")
+    return Measured(late, f"{name} received {counted(late, 'hint')} from before its disk was wiped")
 
 
 def _last_written_ms(cluster: WatchedCluster, key: str) -> int:
@@ -208,40 +220,40 @@ def _last_written_ms(cluster: WatchedCluster, key: str) -> int:
 MEASURES: Final[dict[str, Measure]] = {
     one.word: one
     for one in (
-        Measure("siblings(KEY)", "how many versions of a key one node holds", _siblings),
+        Measure("siblings(KEY)", "the most versions of the key on any one node", _siblings),
         Measure(
             "lost(KEY)",
-            "acknowledged writes that are gone, once all has settled",
+            "acknowledged writes that are missing after the cluster converges",
             _final_violations(Guarantee.DURABILITY),
             is_final=True,
         ),
         Measure(
             "back(KEY)",
-            "deleted or replaced values that are back, once all has settled",
+            "deleted or overwritten values that have reappeared after the cluster converges",
             _final_violations(Guarantee.DELETES),
             is_final=True,
         ),
         Measure(
             "old(KEY)",
-            "reads that lack what was acknowledged before",
+            "stale reads: reads that missed a previously acknowledged write",
             _violations(Guarantee.RECENCY),
         ),
         Measure(
             "backwards(KEY)",
-            "reads that show less than the same client had read before",
+            "non-monotonic reads: reads older than an earlier read by the same client",
             _violations(Guarantee.MONOTONIC_READS),
         ),
-        Measure("clients(KEY)", "how many clients wrote a key", _clients),
-        Measure("down(NODE) [by NODE]", "how many nodes take a node for down", _down),
-        Measure("runs(NODE)", "1 if a node runs, else 0", _runs),
+        Measure("clients(KEY)", "clients that wrote the key", _clients),
+        Measure("down(NODE) [by NODE]", "nodes that consider the node down", _down),
+        Measure("runs(NODE)", "1 if the node is running, otherwise 0", _runs),
         Measure(
             "unnoticed(NODE)",
-            "seconds that a node has been dead, while all others run and none knows",
+            "seconds since the node crashed, if all others are running and none considers it down",
             _unnoticed,
         ),
         Measure(
             "late-hints(NODE)",
-            "hints that came home after the node had a new disk",
+            "hints written before the node's disk was wiped and delivered afterward",
             _late_hints,
         ),
     )

@@ -33,11 +33,12 @@ class Attempt:
         if words[0] == CLUSTER:
             if read_settings(words[1:]).config != self.run.settings.config:
                 raise StepError(
-                    "this puzzle has another cluster.", hint=f"its own is: {self.run.settings.line}"
+                    "the `cluster` line does not match this puzzle's settings",
+                    hint=f"remove the line, or use `{self.run.settings.line}`",
                 )
             return None
         said = {words[0], *(f"-{word.lstrip('-')}" for word in words if word.startswith("-"))}
         for banned in self.puzzle.banned:
             if banned in said or f"-{banned.lstrip('-')}" in said:
-                raise StepError(f"{banned} is not allowed in this puzzle.")
+                raise StepError(f"{banned} is not allowed in this puzzle")
         return self.run.take(line)

@@ -38,13 +38,13 @@ class Progress:
         except FileNotFoundError:
             return
         except OSError as error:
-            raise HomeError(f"cannot read {self._path}: {error.strerror}.") from error
+            raise HomeError(f"cannot read {self._path}: {error.strerror}") from error
         try:
             self._puzzles = msgspec.json.decode(content, type=dict[str, Past])
         except UNREADABLE as error:
             raise HomeError(
-                f"{self._path} is damaged: {why_unreadable(error, content)}.",
-                hint="without the file the puzzles begin anew.",
+                f"{self._path} is corrupt: {why_unreadable(error, content)}",
+                hint="delete the file to reset your puzzle progress",
             ) from error
 
     def of(self, name: str) -> Past:

@@ -7,6 +7,8 @@ in the last line. So whatever steps lead there, they solve it.
     # What is to be done.
     # not allowed: -w set             words that no step may have
     # hint: A first hint.             as many as are useful, the last one nearly tells
+    # phenomenon: a stale read        the standard term, shown when the puzzle is solved
+    # cause: Why it happens.          must be true of every solution
     cluster r=1 w=1
 
     # Why the next step is taken.
@@ -25,6 +27,7 @@ from kvctl_node.errors import InvalidRequestError
 
 LIBRARY = Path(__file__).parent / "library"
 HINT, BANNED = "hint: ", "not allowed: "
+PHENOMENON, CAUSE = "phenomenon: ", "cause: "
 EXPECT = "expect "
 
 
@@ -38,9 +41,17 @@ class Puzzle(NamedTuple):
     banned: tuple[str, ...]
     """Words that no step may have."""
     hints: tuple[str, ...]
+    phenomenon: str
+    """The standard term for the goal state, with its article."""
+    cause: str
     goal: Claim
     text: str
     """The whole file, which is a solution."""
+
+    @property
+    def lesson(self) -> tuple[str, str]:
+        """Two sentences for the solver: the name of the phenomenon, and why it happened."""
+        return f"This is {self.phenomenon}.", self.cause
 
     @property
     def script(self) -> Script:
@@ -61,18 +72,22 @@ def read_puzzle(name: str, text: str) -> Puzzle:
     title, *more = [line.removeprefix("# ") for line in head]
     number, _, plain_name = name.partition("-")
     goal = text.rstrip().splitlines()[-1].removeprefix(EXPECT)
+
+    def labeled(label: str) -> tuple[str, ...]:
+        return tuple(line.removeprefix(label) for line in more if line.startswith(label))
+
+    [phenomenon], [cause] = labeled(PHENOMENON), labeled(CAUSE)
     return Puzzle(
         number=int(number),
         name=plain_name,
         title=title,
-        task=" ".join(line for line in more if not line.startswith((HINT, BANNED))),
-        banned=tuple(
-            word
-            for line in more
-            if line.startswith(BANNED)
-            for word in line.removeprefix(BANNED).split()
+        task=" ".join(
+            line for line in more if not line.startswith((HINT, BANNED, PHENOMENON, CAUSE))
         ),
-        hints=tuple(line.removeprefix(HINT) for line in more if line.startswith(HINT)),
+        banned=tuple(word for line in labeled(BANNED) for word in line.split()),
+        hints=labeled(HINT),
+        phenomenon=phenomenon,
+        cause=cause,
         goal=read_claim(goal),
         text=text,
     )
@@ -91,5 +106,6 @@ def puzzle_named(name: str) -> Puzzle:
         if name in (one.name, str(one.number)):
             return one
     raise InvalidRequestError(
-        f"there is no puzzle {name!r}.", hint=f"there are {', '.join(one.name for one in puzzles)}."
+        f"unknown puzzle {name!r}",
+        hint=f"use one of these puzzles: {', '.join(one.name for one in puzzles)}",
     )

@@ -27,10 +27,11 @@ from kvctl.lab.screen.lab_page import LabPage
 from kvctl.lab.screen.lab_view import LabFeed
 from kvctl.lab.steps.air import quoted
 from kvctl.lab.steps.grammar import STEPS
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.run import Run, Taken
+from kvctl.output.text.counts import counted
 from kvctl_node.errors import StoreError
 
-SAVE = ("save FILE", "Write the run as a text file.")
+SAVE = ("save FILE", "Save the run as a lab script.")
 
 
 class LabApp(KvctlApp):
@@ -87,13 +88,19 @@ class LabApp(KvctlApp):
 
     def take_step(self, line: str) -> None:
         """The same for a play that is told here. Raises `StoreError` if it is not possible."""
-        self._show_now(self.lab.take(line).said, OK)
+        self._show_step(self.lab.take(line))
 
     def on_lab_page_takes(self, event: LabPage.Takes) -> None:
         if event.is_whole:
             self.action_step(event.line)
         else:
             self.action_type_step(f"{event.line} ")
+
+    def _show_step(self, taken: Taken) -> None:
+        """The notice line has room for one event; the lab page lists them all."""
+        first, *others = taken.events
+        more = f" ({counted(len(others), 'more event')} on page 9)" if others else ""
+        self._show_now(f"{first}{more}", OK)
 
     def _show_now(self, said: str, style: str) -> None:
         self._idle_work.on_step()
@@ -112,7 +119,7 @@ class LabApp(KvctlApp):
         """One step back, or forth."""
         if steps < 0:
             if not self.lab.taken:
-                self.notify_line("this is the beginning.", DIM)
+                self.notify_line("no steps to undo", DIM)
                 return
             line = self.lab.lines[-1]
             self.lab.back()
@@ -128,14 +135,14 @@ class LabApp(KvctlApp):
                 self.notify_line(error.message, BAD, error.hint)
                 return
             if taken is None:
-                self.notify_line("no step was taken back.", DIM)
+                self.notify_line("no steps to redo", DIM)
             else:
-                self._show_now(taken.said, OK)
+                self._show_step(taken)
 
     def _show_taken_back(self, line: str, steps_left: int) -> None:
         """Of keys that came in a row only the last is shown, as each may repeat the whole run."""
         if steps_left == len(self.lab.taken):
-            self._show_now(f"taken back: {line}", DIM)
+            self._show_now(f"undid `{line}`", DIM)
 
     def action_undo(self) -> None:
         self.action_seek(-1)
@@ -156,10 +163,10 @@ class LabApp(KvctlApp):
             case ("repair", name):
                 self.action_type_step(f"repair {name} ")
             case ("handoff", *_):
-                self.notify_line("nodes push their hints when time passes.", DIM, ":time")
+                self.notify_line("hints are delivered as time advances", DIM, "type `:time`")
             case () | ("resolve", *_):
-                hint = ":put KEY VALUE replaces all that it can read"
-                self.notify_line("here a client settles siblings.", DIM, hint)
+                hint = "type `:put KEY VALUE` to overwrite them"
+                self.notify_line("the lab resolves siblings with a write", DIM, hint)
             case words:
                 self.action_step(" ".join(quoted(word) for word in words if word != "--drop"))
 
@@ -188,15 +195,15 @@ class LabApp(KvctlApp):
 
     def _save(self, place: str) -> None:
         if not place:
-            self.notify_line("name a file.", BAD, "save run.lab")
+            self.notify_line("missing file name", BAD, "usage: save FILE")
             return
         try:
             with Path(place).open("x", encoding="utf-8") as file:
                 file.write(self.lab.text)
         except OSError as error:
-            self.notify_line(f"cannot write {place}: {error.strerror}.", BAD)
+            self.notify_line(f"cannot write {place}: {error.strerror}", BAD)
         else:
-            self.notify_line(f"written to {place}.", OK, f"kvctl lab {place} opens it")
+            self.notify_line(f"saved {place}", OK, f"run `kvctl lab {place}` to reopen it")
 
     # ------------------------------------------------------------ looking
 

@@ -1,11 +1,12 @@
 """The lab's own page: the messages under way, what each node holds, and the steps so far.
 
-FROM  TO   KIND    KEY    CARRIES          KEY    n1        n2        n3
+FROM  TO   KIND    KEY    CONTENT          KEY    n1        n2        n3
 n1    n2   put     cart   apples           cart   apples    -         -
 n1    n3   put     cart   apples
 
 > put cart apples --via n1
-  n1 stores cart = apples, and sends it to n2 and n3.
+  n1 stored cart = apples
+  n1 sent the write for cart to n2 and n3
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ STEPS_SHOWN = 30
 NEXT_SHOWN = 3
 KEYS_SHOWN = 50
 MESSAGES_SHOWN = 200
-COLUMNS = (Column("WAY", 7), Column("KIND", 9), Column("KEY", 8), Column("CARRIES", 12, most=REST))
+COLUMNS = (Column("LINK", 7), Column("KIND", 9), Column("KEY", 8), Column("CONTENT", 12, most=REST))
 """Of the messages."""
 ABSENT = "-"
 
@@ -44,25 +45,25 @@ class LabPage(Page):
     """The ninth page."""
 
     NAME = "lab"
-    SUMMARY = "the messages under way, and the steps so far"
+    SUMMARY = "in-flight messages and step history"
     KEYS = (
         Key("d", "deliver", "on_message('deliver')", acts=True),
         Key("a", "all", "app.step('deliver all')", acts=True),
         Key("x", "drop", "on_message('drop')", acts=True),
         Key("t", "time", "app.step('time')", acts=True),
         Key("p", "put", "app.type_step('put ')", acts=True, priority=True),
-        Key("left/right", "back/forth"),
-        Key("y", "twice", "on_message('duplicate')", acts=True),
-        Key("l", "later", "delay", acts=True),
+        Key("left/right", "undo/redo"),
+        Key("y", "duplicate", "on_message('duplicate')", acts=True),
+        Key("l", "delay", "delay", acts=True),
         Key("e", "settle", "app.step('settle')", acts=True),
         Key("K", "crash", "app.type_step('crash ')", acts=True, priority=True),
         Key("R", "restart", "app.type_step('restart ')", acts=True, priority=True),
     )
     HELP = (
-        "Time stands still. A message arrives when you deliver it. Those that the last step sent "
-        "are marked. Each step says what it changed, and can be taken back. "
-        "After a colon every step can be typed, such as put cart apples --via n1. "
-        "save FILE keeps the run as a text file."
+        "The clock is stopped between steps, and messages stay in flight until you deliver them. "
+        "Messages sent by the last step are highlighted. Any step can be undone. "
+        "Press : to type a step, such as `put cart apples --via n1`. "
+        "Type `:save FILE` to save the run as a lab script."
     )
     DEFAULT_CSS = """
     LabPage #lab-now { height: 1fr; }
@@ -87,8 +88,8 @@ class LabPage(Page):
 
     def compose(self) -> ComposeResult:
         with Horizontal(id="lab-now"):
-            yield panel("under way", FixedTable(id="lab-messages"))
-            yield panel("on the disks", FixedTable(id="lab-copies"))
+            yield panel("in flight", FixedTable(id="lab-messages"))
+            yield panel("on disk", FixedTable(id="lab-copies"))
         with panel("steps", VerticalScroll(id="lab-steps", can_focus=False)):
             yield WrappedText(id="lab-told")
 
@@ -109,15 +110,15 @@ class LabPage(Page):
         """What was done, and what was taken back."""
         lines: list[Text] = []
         for taken in self._run.taken[-STEPS_SHOWN:]:
-            lines += [Text(f"> {taken.line}", "bold"), Text(f"  {taken.said}", DIM)]
-        if lines:
-            lines[-1].stylize(OK)
+            style = OK if taken is self._run.taken[-1] else DIM
+            lines.append(Text(f"> {taken.line}", "bold"))
+            lines += [Text(f"  {event}", style) for event in taken.events]
         if self._run.undone:
-            lines.append(Text("the right arrow takes the next step:"))
+            lines.append(Text("Press the right arrow to run the next step:"))
             lines += [Text(f"> {line}", DIM) for line in self._run.undone[: -NEXT_SHOWN - 1 : -1]]
         return lines or [
-            Text("Press p, then type `cart apples` and Enter: a client puts a key."),
-            Text("Then d delivers its messages, one by one."),
+            Text("To write a key, press p, type `cart apples` and press Enter."),
+            Text("Then press d to deliver the messages one at a time."),
         ]
 
     def _paint_messages(self, scene: Scene) -> None:
@@ -132,12 +133,12 @@ class LabPage(Page):
             if not scene.matches(*cells):
                 continue
             if len(rows) == MESSAGES_SHOWN:
-                more = ("...", f"{len(air.flights):,}", "in all", "/ finds more")
+                more = ("...", f"{len(air.flights):,}", "total", "/ to filter")
                 rows.append(Row("more", tuple(Cell(cell, DIM) for cell in more)))
                 break
             self._flights[name] = flight
             rows.append(Row(name, tuple(Cell(cell, style) for cell in cells)))
-        self.table.show(COLUMNS, rows, scene.why_empty("nothing is under way"))
+        self.table.show(COLUMNS, rows, scene.why_empty("no messages in flight"))
 
     def _paint_copies(self, scene: Scene) -> None:
         """What each disk holds of the keys that clients spoke of, the last one first."""
@@ -148,7 +149,7 @@ class LabPage(Page):
             copies = [cluster.copy_at(name, key) for name in names]
             rows.append(Row(text_of(key), (Cell(text_of(key), "bold"), *map(_copy_cell, copies))))
         columns = (Column("KEY", 8), *(Column(name, 6, most=REST) for name in names))
-        self.query_one("#lab-copies", FixedTable).show(columns, rows, "nothing was put")
+        self.query_one("#lab-copies", FixedTable).show(columns, rows, "no keys yet")
 
     # ------------------------------------------------------------ steps
 
@@ -157,9 +158,9 @@ class LabPage(Page):
         if self.flight is not None:
             self.post_message(self.Takes(self._step(verb)))
         elif self._run.cluster.air.flights:
-            self.say("no message is under the cursor.")
+            self.say("no message selected")
         else:
-            self.say("nothing is under way.", "p puts a key.")
+            self.say("no messages in flight", "press p to write a key")
 
     def action_delay(self) -> None:
         """Ask how much later the message under the cursor arrives."""
@@ -175,9 +176,7 @@ class LabPage(Page):
         if flight is None:
             return None
         told = flight.told
-        lines = [f"{flight.sender} {told.kind.sent.format(to=flight.receiver)}.", told.line]
+        lines = [f"{flight.sender} {told.sent_to(flight.receiver)}.", told.line]
         verbs = {"d": "deliver", "x": "drop", "y": "duplicate"}
-        choices = [
-            Choice(key, f"{verb} it", f"on_message('{verb}')") for key, verb in verbs.items()
-        ]
-        return Menu(flight.name, lines, [*choices, Choice("l", "let it arrive later", "delay")])
+        choices = [Choice(key, verb, f"on_message('{verb}')") for key, verb in verbs.items()]
+        return Menu(flight.name, lines, [*choices, Choice("l", "delay", "delay")])

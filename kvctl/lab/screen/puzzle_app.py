@@ -12,10 +12,10 @@ from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import Progress
 from kvctl.lab.screen.lab_app import LabApp
 
-HINT = ("hint", "Show one more hint.")
+HINT = ("hint", "Show the next hint.")
 TYPED = (
-    "Beside the keys below, steps can be typed: `:get cart --via n2`, `:wipe n1`, `:cut n1 n2`, "
-    "`:settle 10s`, and `:hint` for help."
+    "Use the keys below, or type a step such as `:get cart --via n2`, `:wipe n1`, `:cut n1 n2` "
+    "or `:settle 10s`."
 )
 
 
@@ -33,7 +33,7 @@ class PuzzleApp(LabApp):
     def take_step(self, line: str) -> None:
         taken = self.attempt.take(line)
         if taken is not None:
-            self._show_now(taken.said, OK)
+            self._show_step(taken)
 
     def _show_now(self, said: str, style: str) -> None:
         super()._show_now(said, style)
@@ -42,19 +42,23 @@ class PuzzleApp(LabApp):
     def _judge(self) -> None:
         """Say how far the goal is."""
         puzzle, found = self.attempt.puzzle, self.attempt.finding
+        self._pane.hint = "solved" if found.holds else "type :hint for a hint"
         if found.holds:
             self._progress.solve(puzzle.name, self.lab.lines)
-        self._pane.hint = "solved" if found.holds else ":hint helps"
-        told = [Text(f"Not yet: {found.why}")]
-        if found.holds:
-            more = "`kvctl lab puzzles` lists the others, and q ends this one."
-            told = [Text(f"Solved: {found.why}", OK), Text(more)]
+            phenomenon, cause = puzzle.lesson
+            self._pane.lines = (
+                Text(f"Solved: {found.why}.", OK),
+                Text(phenomenon, "bold"),
+                Text(cause),
+                Text("Press q to quit, then run `kvctl lab puzzles` to choose another puzzle."),
+            )
+            return
         rules = f" Not allowed: {', '.join(puzzle.banned)}." if puzzle.banned else ""
         self._pane.lines = (
             Text(puzzle.task),
             Text(f"Goal: {puzzle.goal.text}.{rules}"),
             *(Text(hint) for hint in self._hints or [TYPED]),
-            *told,
+            Text(f"Not solved yet: {found.why}."),
         )
 
     def typed_commands(self) -> Sequence[tuple[str, str]]:

@@ -37,7 +37,10 @@ class LabFaults:
 
     def _link(self, words: Words) -> Outcome:
         if "drop" not in words.options and words.options.get("loss") != "100%":
-            raise InvalidRequestError("links of the lab lose all or nothing.", hint="--loss 100%")
+            raise InvalidRequestError(
+                "the lab supports only total message loss on a link",
+                hint="use --drop or --loss 100%",
+            )
         return self._cut("link", words)
 
     def _cut(self, kind: str, words: Words) -> Outcome:

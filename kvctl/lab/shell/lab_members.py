@@ -75,8 +75,8 @@ class LabMembers:
                 wanted, step = replacing(self._config, name, gives_up=gives_up), ["replace", name]
             case _:
                 raise InvalidRequestError(
-                    f"the lab has no `node {' '.join(words.said)}`.",
-                    hint="it has node add, rm NODE, replace NODE and changes.",
+                    f"`kvctl node {' '.join(words.said)}` is not supported in the lab",
+                    hint="use `node add`, `node rm NODE`, `node replace NODE` or `node changes`",
                 )
         return self._change(wanted, [*step, *(["--lost"] if gives_up else [])], words)
 
@@ -99,7 +99,7 @@ class LabMembers:
         end_s = cluster.time_s + MOVE_S_MAX
         while not self._changes().is_at_rest or set(wanted.leaving) & set(self._config.names):
             if cluster.time_s > end_s:
-                raise WaitTimeoutError(f"partitions still move after {MOVE_S_MAX:g} s.")
+                raise WaitTimeoutError(f"the rebalance did not finish within {MOVE_S_MAX:g}s")
             self._step("settle", "500ms")
 
     def _changes(self) -> ChangesDocument:

@@ -93,7 +93,8 @@ class LabShell:
         try:
             if name not in self._commands:
                 raise InvalidRequestError(
-                    f"the lab has no kvctl {name}.", hint=f"it has {', '.join(self._commands)}."
+                    f"`kvctl {name}` is not supported in the lab",
+                    hint=f"use one of these commands: {', '.join(self._commands)}",
                 )
             usage, do = self._commands[name]
             words = read_words(f"{usage} {_EVERYWHERE}", rest)
@@ -156,7 +157,7 @@ class LabShell:
     def _resolve(self, words: Words) -> Outcome:
         [key] = words.said
         if "value" not in words.options:
-            raise InvalidRequestError("the lab resolves only to a value.", hint="say --value.")
+            raise InvalidRequestError("`kvctl resolve` requires --value in the lab")
         seen = self._read(key, {})
         return self._put(Words([key, words.options["value"]], {"context": seen.context}))
 
@@ -173,7 +174,7 @@ class LabShell:
         if cluster.air.flights:
             self._step("settle")
         if asked not in cluster.log.replies:
-            raise UnavailableError("no node answered.")
+            raise UnavailableError("no node responded")
         return cluster.log.replies[asked].reply
 
     def _placed(self, verb: str, options: dict[str, str]) -> dict[str, str]:
@@ -192,12 +193,12 @@ class LabShell:
         for (client, seen_key), seen in self.run.cluster.seen.items():
             if seen_key == key.encode() and token_to_text(seen) == token:
                 return client
-        raise InvalidRequestError("nobody got this context here.")
+        raise InvalidRequestError("the causal context was not returned by any request in this run")
 
     def _scan(self, words: Words) -> Outcome:
         """The keys; nobody has asked for values yet."""
         if "keys-only" not in words.options:
-            raise InvalidRequestError("the lab lists only keys.", hint="say --keys-only as well.")
+            raise InvalidRequestError("`kvctl scan` requires --keys-only in the lab")
         self._step("scan", *words.said)
         keys = [key.decode() for key in self.run.cluster.listed]
         return Outcome([{"key": key} for key in keys], "".join(f"{key}\n" for key in keys))
@@ -268,7 +269,7 @@ class LabShell:
         condition, end_s = parse_condition(text, cluster.config.names), cluster.time_s + WAIT_S_MAX
         while missing := condition(LabNodes(cluster)):
             if cluster.time_s > end_s:
-                raise WaitTimeoutError(f"waited for {text} in vain: {missing}.")
+                raise WaitTimeoutError(f"timed out waiting for {text}: {missing}")
             self._step("settle", "500ms")
         return Outcome()
 

@@ -41,7 +41,7 @@ class Flight(msgspec.Struct, eq=False, kw_only=True, dict=True):
     @property
     def name(self) -> str:
         """As it is called in a sentence."""
-        return f"the {self.told.kind.word} from {self.sender} to {self.receiver}"
+        return f"the `{self.told.kind.word}` message from {self.sender} to {self.receiver}"
 
     @cached_property
     def words(self) -> tuple[str, str]:

@@ -5,7 +5,7 @@
         participant p0 as n1
         participant p1 as n2
         c0->>p0: put cart = apples
-        Note over p0: stores cart = apples
+        Note over p0: stored cart = apples
         p0->>p1: put cart = apples
         p0-xp1: get cart (lost)
 
@@ -30,7 +30,7 @@ LINES_MAX = 4
 _NOT_DRAWN = ("expect", "hold", "where")
 """Steps that change nothing."""
 _WITH_CLIENT = (EntryKind.ASKED, EntryKind.ANSWERED)
-_MOMENT = re.compile(r"\d+ms pass")
+_MOMENT = re.compile(r"time advanced by \d+ms")
 """Of the time that passes, only what a person would notice is drawn."""
 _SHOWN = (*_WITH_CLIENT, EntryKind.HAPPENED, EntryKind.ARRIVED, EntryKind.LOST)
 
@@ -54,7 +54,7 @@ def draw(run: Run) -> str:
     lines += _body(entries, places)
     for flight in run.cluster.air.flights:
         ends = f"{places[flight.sender]}--){places[flight.receiver]}"
-        told = f"under way: {flight.told.kind.word} {flight.told.line}".rstrip()
+        told = f"in flight: {flight.told.kind.word} {flight.told.line}".rstrip()
         lines.append(f"{ends}: {_wrapped(told)}")
     return "".join(["sequenceDiagram\n", *(f"    {line}\n" for line in lines)])
 
@@ -91,8 +91,9 @@ def _arrow(entry: Entry, places: dict[str, str]) -> str:
         EntryKind.ARRIVED: f"{here}->>{there}",
         EntryKind.LOST: f"{here}-x{there}",
     }[entry.kind]
-    # What is of a key reads as a sentence; `hashes: 8 partitions` does not.
-    between = " " if entry.key or entry.kind in _WITH_CLIENT or not entry.text else ": "
+    # What is of a key reads as a sentence; `hashes: 8 range hashes` does not.
+    has_key = entry.told is not None and entry.told.key
+    between = " " if has_key or entry.kind in _WITH_CLIENT or not entry.text else ": "
     told = f"{entry.message}{between}{entry.text}".strip()
     lost = " (lost)" if entry.kind is EntryKind.LOST else ""  # the cross is easily overlooked
     return f"{ends}: {_wrapped(told)}{lost}"

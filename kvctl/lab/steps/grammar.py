@@ -35,15 +35,15 @@ def read_step(line: str) -> tuple[StepKind, Words]:
     try:
         verb, *rest = shlex.split(line, comments=True)
     except ValueError as error:
-        raise StepError("a quotation is not closed.") from error
+        raise StepError("unterminated quoted string") from error
     kind = STEPS.get(ALIASES.get(verb, verb))
     if kind is None:
-        hint = did_you_mean(verb, STEPS) or f"there are {', '.join(STEPS)}."
+        hint = did_you_mean(verb, STEPS) or f"use one of these steps: {', '.join(STEPS)}"
         if verb == CLUSTER:
-            hint = "only the first line names the cluster."
+            hint = "move the `cluster` line to the top of the script"
         elif "=" in verb:
-            hint = f"the first line has all settings: cluster {verb}."
-        raise StepError(f"{verb!r} is no step.", hint)
+            hint = f"put settings on the first line: `cluster {verb}`"
+        raise StepError(f"unknown step {verb!r}", hint)
     return kind, read_words(kind.usage, rest)
 
 
@@ -55,123 +55,153 @@ _WRITE = f"{_ASK} [-w N] [--mode MODE] [--blind] [--context] [--after CLIENT]"
 STEPS: Final[dict[str, StepKind]] = {
     kind.usage.split()[0]: kind
     for kind in (
-        StepKind(f"put KEY VALUE {_WRITE}", "A client writes.", meanings.write),
-        StepKind(f"get KEY {_READ}", "A client reads.", meanings.get),
-        StepKind(f"del KEY {_WRITE}", "A client deletes.", meanings.write),
+        StepKind(f"put KEY VALUE {_WRITE}", "Send a write request from a client.", meanings.write),
+        StepKind(f"get KEY {_READ}", "Send a read request from a client.", meanings.get),
+        StepKind(f"del KEY {_WRITE}", "Send a delete request from a client.", meanings.write),
         StepKind(
-            f"retry {_ASK}", "A client asks again, as one does that got no answer.", meanings.retry
+            f"retry {_ASK}", "Resend a client's last request, as after a timeout.", meanings.retry
         ),
         StepKind(
             f"deliver {_MESSAGE}",
-            "A message arrives.",
+            "Deliver an in-flight message.",
             lambda cluster, words: cluster.deliver(meanings.flights_meant(cluster, words.said)),
         ),
         StepKind(
             f"drop {_MESSAGE}",
-            "A message is lost.",
+            "Drop an in-flight message.",
             lambda cluster, words: cluster.drop(meanings.flights_meant(cluster, words.said)),
         ),
         StepKind(
             f"duplicate {_MESSAGE}",
-            "A message will arrive twice.",
+            "Duplicate an in-flight message.",
             lambda cluster, words: cluster.duplicate(meanings.flights_meant(cluster, words.said)),
         ),
-        StepKind(f"delay {_MESSAGE} TIME", "A message arrives by itself, later.", meanings.delay),
         StepKind(
-            "settle [TIME]", "All messages arrive, with what follows in that time.", meanings.settle
+            f"delay {_MESSAGE} TIME", "Deliver a message automatically after TIME.", meanings.delay
+        ),
+        StepKind(
+            "settle [TIME]",
+            "Deliver messages until none are in flight, and keep doing so for TIME.",
+            meanings.settle,
         ),
         StepKind(
             "time [TIME]",
-            "Time passes: by default until something happens, 6s at most.",
+            "Advance the clock by TIME (default: to the next event, at most 6s).",
             meanings.pass_time,
         ),
         StepKind(
             "crash NODE [--before-answer] [--before-store]",
-            "A node dies: now, or when it stores something.",
+            "Crash a node immediately, or during its next write.",
             meanings.crash,
         ),
-        StepKind("restart NODE", "A node starts on the disk that it had.", meanings.restart),
+        StepKind("restart NODE", "Restart a node with its existing data.", meanings.restart),
         StepKind(
             "reboot NODE",
-            "The machine of a node loses its power, and starts again.",
+            "Simulate a power failure on a node's machine, then restart the node.",
             lambda cluster, words: cluster.reboot(cluster.existing(words.said[0])),
         ),
-        StepKind("pause NODE", "A node stands still; its connections stay.", meanings.pause),
-        StepKind("resume NODE", "It goes on, with all that arrived.", meanings.resume),
-        StepKind("wipe NODE", "A node that is down loses its disk.", meanings.wipe),
+        StepKind("pause NODE", "Freeze a node without closing its connections.", meanings.pause),
+        StepKind(
+            "resume NODE",
+            "Resume a paused node, which then processes its queued messages.",
+            meanings.resume,
+        ),
+        StepKind("wipe NODE", "Erase the disk of a stopped node.", meanings.wipe),
         StepKind(
             "backup NODE",
-            "The disk of a node is copied as it is.",
+            "Take a snapshot of a node's disk.",
             lambda cluster, words: cluster.backup(cluster.existing(words.said[0])),
         ),
         StepKind(
-            "restore NODE", "A node that is down gets back the copy of its disk.", meanings.restore
+            "restore NODE", "Restore the disk of a stopped node from its backup.", meanings.restore
         ),
-        StepKind("damage NODE KEY", "A copy on a disk cannot be read any more.", meanings.damage),
+        StepKind("damage NODE KEY", "Corrupt a key's record on a node's disk.", meanings.damage),
         StepKind(
-            "disk NODE full|free", "A disk takes no writes, or has room again.", meanings.disk
+            "disk NODE full|free",
+            "Fill a node's disk so that it rejects writes, or free the space.",
+            meanings.disk,
         ),
         StepKind(
             "clock NODE [TIME] [--behind]",
-            "A clock is so far ahead or behind, or right.",
+            "Set a node's clock ahead or behind by TIME; omit TIME to reset it.",
             meanings.clock,
         ),
         StepKind(
-            "slow NODE [TIME]", "Each turn of a node takes so long, or no time.", meanings.slow
+            "slow NODE [TIME]",
+            "Make each event loop iteration of a node take TIME; omit TIME to reset.",
+            meanings.slow,
         ),
         StepKind(
             "cut NODE,... [--kind KIND]",
-            "Links lose all, or all of a kind: `cut n1,n2 n3`, `cut n1>n3`.",
+            "Partition the network (`cut n1,n2 n3`) or cut one direction (`cut n1>n3`).",
             meanings.cut,
         ),
-        StepKind("heal [ID]", "Links are whole again: all, or those of one `cut`.", meanings.heal),
+        StepKind("heal [ID]", "Restore all cut links, or only those of one `cut`.", meanings.heal),
         StepKind(
             "hold GROUP...",
-            "Messages of a group wait to be delivered.",
+            "Hold a group of messages for manual delivery.",
             lambda cluster, words: cluster.let_pass(meanings.groups_meant(words), passes=False),
         ),
         StepKind(
             "pass GROUP...",
-            "Messages of a group pass by themselves.",
+            "Deliver a group of messages automatically.",
             lambda cluster, words: cluster.let_pass(meanings.groups_meant(words), passes=True),
         ),
-        StepKind("where KEY", "Says which nodes own a key.", meanings.where),
-        StepKind("repair NODE NODE", "Two nodes compare their trees, and merge.", meanings.repair),
-        StepKind("merkle NODE NODE", "Two nodes compare their trees, no more.", meanings.merkle),
+        StepKind("where KEY", "Show a key's primary replicas and fallback nodes.", meanings.where),
+        StepKind("repair NODE NODE", "Run anti-entropy repair between two nodes.", meanings.repair),
         StepKind(
-            "hints hold|release", "Nodes keep their hints, or push them again.", meanings.hints
+            "merkle NODE NODE",
+            "Compare the Merkle trees of two nodes without repairing.",
+            meanings.merkle,
         ),
-        StepKind("set NAME=VALUE...", "Change r, w or mode.", meanings.set_quorum),
-        StepKind("fill COUNT [KEY] [VALUE]", "Stores many keys; $n in them counts.", meanings.fill),
+        StepKind(
+            "hints hold|release",
+            "Pause or resume hinted handoff on all running nodes.",
+            meanings.hints,
+        ),
+        StepKind(
+            "set NAME=VALUE...",
+            "Change the quorum settings `r`, `w` or `mode`.",
+            meanings.set_quorum,
+        ),
+        StepKind(
+            "fill COUNT [KEY] [VALUE]",
+            "Write COUNT keys; `$n` in KEY or VALUE expands to 1, 2, 3 and so on.",
+            meanings.fill,
+        ),
         StepKind(
             "forget NODE KEY",
-            "A node forgets a delete and asks nobody, which breaks a rule.",
+            "Purge a tombstone from one node, bypassing the tombstone GC safety checks.",
             meanings.forget,
         ),
         StepKind(
-            "expect CLAIM...", "A claim has to hold, such as `siblings(cart) > 1`.", meanings.expect
+            "expect CLAIM...", "Check an assertion, such as `siblings(cart) > 1`.", meanings.expect
         ),
-        StepKind("scan [PREFIX]", "A client lists keys.", meanings.scan),
+        StepKind("scan [PREFIX]", "List keys from a client.", meanings.scan),
         StepKind(
             "bench [--workload WORKLOAD] [--in-flight N] [--keys N] [--time TIME]",
-            "A client writes and reads all the time, and checks every answer.",
+            "Run a read/write workload and verify every response.",
             meanings.bench,
         ),
-        StepKind("add [NODE]... [--dc DC] [--plan]", "New nodes join.", meanings.add),
+        StepKind("add [NODE]... [--dc DC] [--plan]", "Add nodes to the cluster.", meanings.add),
         StepKind(
             "remove NODE... [--lost] [--plan]",
-            "Nodes hand over what they have, and leave.",
+            "Decommission nodes, or force-remove them with `--lost`.",
             meanings.remove,
         ),
         StepKind(
             "replace NODE [--lost] [--plan]",
-            "A new node takes the place of another.",
+            "Replace a node with a new one.",
             meanings.replace_node,
         ),
-        StepKind("capacity NODE=NUMBER... [--plan]", "Nodes own more, or less.", meanings.capacity),
+        StepKind(
+            "capacity NODE=NUMBER... [--plan]",
+            "Change the capacity of nodes, which sets their share of the ring.",
+            meanings.capacity,
+        ),
         StepKind(
             "cancel",
-            "The change of the members that is under way is taken back.",
+            "Roll back the membership change in progress.",
             lambda cluster, _: cluster.cancel_change(),
         ),
     )

@@ -1,20 +1,21 @@
-"""What happened in a run, in order, and how a step is told in one sentence.
+"""What happened in a run, in order, and how the events of a step are reported, one per line.
 
-n2 stores cart = apples, and tells n1 that it is stored.
-└─ HAPPENED ──────────┘      └─ SENT ─────────────────┘
+n2 stored cart = apples                   HAPPENED
+n2 sent n1 an acknowledgment for cart     SENT
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator
 from enum import Enum
+from itertools import groupby
 
 import msgspec
 
-from kvctl.lab.steps.message_words import listed
+from kvctl.lab.steps.message_words import Told, listed
 
-LETTERS_MAX = 400
-"""Of longer sentences only the beginning is told."""
+EVENTS_MAX = 40
+"""Lines per step. Longer reports omit the middle, because the outcome is usually at the end."""
 
 
 class EntryKind(Enum):
@@ -46,67 +47,47 @@ class Entry(msgspec.Struct, frozen=True):
     """The receiver of a message, or the client."""
     message: str = ""
     """The word for its kind, if it is a message; `put`, `get` or `del` if a client asks."""
-    sent: str = ""
-    """How it is told that such a message was sent."""
-    key: str = ""
+    told: Told | None = None
+    """The description of the message, if the entry is about one."""
 
 
-_DEEDS = (EntryKind.HAPPENED, EntryKind.SENT, EntryKind.ANSWERED)
-"""What a node does; the rest happens to messages."""
+_OUTGOING = (EntryKind.SENT, EntryKind.LOST)
 
 
-def sentence(entries: Sequence[Entry]) -> str:
-    """What these entries come to, in one plain sentence."""
-    nodes: dict[str, list[str]] = {}
-    deeds = [entry for entry in entries if entry.kind in _DEEDS]
-    for node in dict.fromkeys(entry.node for entry in deeds):
-        said = _joined(_deeds([entry for entry in deeds if entry.node == node]))
-        nodes.setdefault(said, []).append(node)
-    clauses = [_clause(said, names) for said, names in nodes.items()] + _losses(entries)
-    if not clauses:
-        return "nothing changes."
-    told = clauses[0]
-    for clause in clauses[1:]:
-        if len(told) + len(clause) > LETTERS_MAX:
-            return f"{told}; and more happens."
-        told += f"; {clause}"
-    return f"{told}."
+def event_lines(entries: Iterable[Entry]) -> tuple[str, ...]:
+    """Describe the entries of a step in chronological order, one event per line."""
+    lines: list[str] = []
+    for is_outgoing, group in groupby(entries, key=lambda entry: entry.kind in _OUTGOING):
+        describe = _message_lines if is_outgoing else _node_lines
+        lines += describe(group)
+    if len(lines) > EVENTS_MAX:
+        head = EVENTS_MAX // 2
+        tail = EVENTS_MAX - head - 1
+        lines[head:-tail] = [f"... {len(lines) - head - tail:,} events omitted ..."]
+    return tuple(lines) or ("nothing changed",)
 
 
-def _of(entries: Iterable[Entry], kind: EntryKind) -> list[Entry]:
-    return [entry for entry in entries if entry.kind is kind]
+def _node_lines(entries: Iterable[Entry]) -> Iterator[str]:
+    """Describe state changes and replies to clients. Arrivals are implied by their effects."""
+    for entry in entries:
+        if entry.kind is EntryKind.HAPPENED:
+            yield f"{entry.node} {entry.text}".lstrip()
+        elif entry.kind is EntryKind.ANSWERED:
+            yield f"{entry.node} replied to {entry.other}: {entry.text}"
 
 
-def _clause(said: str, nodes: Sequence[str]) -> str:
-    """What the first of these nodes does, and that the others do the same."""
-    first, *others = nodes
-    same = f", and so {'do' if len(others) > 1 else 'does'} {listed(others)}" if others else ""
-    return f"{first} {said}{same}".strip()
+def _message_lines(entries: Iterable[Entry]) -> Iterator[str]:
+    """Describe sent and lost messages. A message with several receivers is one event."""
+    same: dict[str, list[Entry]] = {}
+    for entry in entries:
+        same.setdefault(_message_line(entry, ""), []).append(entry)
+    for group in same.values():
+        yield _message_line(group[0], listed(dict.fromkeys(entry.other for entry in group)))
 
 
-def _losses(entries: Iterable[Entry]) -> list[str]:
-    """What never arrives: the same message to several nodes is told once."""
-    receivers: dict[tuple[str, str, str], list[str]] = {}
-    for entry in _of(entries, EntryKind.LOST):
-        receivers.setdefault((entry.message, entry.key, entry.node), []).append(entry.other)
-    return [
-        f"the {kind}{key and f' of {key}'} from {node} to {listed(dict.fromkeys(to))} is lost"
-        for (kind, key, node), to in receivers.items()
-    ]
-
-
-def _deeds(entries: Sequence[Entry]) -> list[str]:
-    """What one node did."""
-    said = [entry.text for entry in _of(entries, EntryKind.HAPPENED)]
-    receivers: dict[str, list[str]] = {}
-    for entry in _of(entries, EntryKind.SENT):
-        receivers.setdefault(entry.sent, []).append(entry.other)
-    said += [words.format(to=listed(dict.fromkeys(to))) for words, to in receivers.items()]
-    answers = _of(entries, EntryKind.ANSWERED)
-    said += [f"answers {entry.other}: {entry.text}" for entry in answers]
-    return list(dict.fromkeys(said))
-
-
-def _joined(said: Sequence[str]) -> str:
-    *most, last = said
-    return f"{', '.join(most)}, and {last}" if most else last
+def _message_line(entry: Entry, receivers: str) -> str:
+    told = entry.told
+    assert told is not None
+    if entry.kind is EntryKind.SENT:
+        return f"{entry.node} {told.sent_to(receivers)}"
+    return f"the `{told.kind.word}` message{told.for_key} from {entry.node} to {receivers} was lost"

@@ -16,12 +16,13 @@ from kvctl.cluster.node_names import nodes_by_center
 from kvctl.errors import RefutedError
 from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.lab.claims.claim import read_claim
-from kvctl.lab.steps.air import Flight
-from kvctl.lab.steps.message_words import GROUPS, listed
+from kvctl.lab.steps.air import Flight, quoted
+from kvctl.lab.steps.message_words import GROUPS
 from kvctl.lab.steps.settings import read_pairs
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.lab.steps.usage import StepError, Words
 from kvctl.lab.virtual_hosts import DeathStep
+from kvctl.output.text.counts import counted
 from kvctl.output.text.durations import format_duration, parse_duration
 from kvctl_node.causality.siblings import is_deleted
 from kvctl_node.config import QuorumConfig, QuorumMode
@@ -46,7 +47,10 @@ def write(cluster: SteppedCluster, words: Words) -> None:
         kind, knowing = PutKind.CONTEXT, words.options.get("after", client)
         context = cluster.seen.get((knowing, key.encode()), b"")
         if not context:
-            raise StepError(f"{knowing} has not read {key} yet.", hint=f"get {key} --as {knowing}")
+            raise StepError(
+                f"{knowing} has no causal context for {key}",
+                hint=f"read the key first with `get {quoted(key)} --as {quoted(knowing)}`",
+            )
     request = cluster.put_request(key, value, kind=kind, context=context, w=words.number("w"))
     _ask(cluster, words, client, request)
 
@@ -54,7 +58,7 @@ def write(cluster: SteppedCluster, words: Words) -> None:
 def get(cluster: SteppedCluster, words: Words) -> None:
     mode = words.options.get("repair", "async")
     if mode.upper() not in RepairMode.__members__:
-        raise StepError(f"no repair is {mode!r}.", hint="there are async and blocking.")
+        raise StepError(f"unknown read repair mode {mode!r}", hint="use `async` or `blocking`")
     [key] = words.said
     request = cluster.get_request(key, r=words.number("r"), repair=RepairMode[mode.upper()])
     _ask(cluster, words, words.options.get("as", CLIENT), request)
@@ -67,7 +71,9 @@ def retry(cluster: SteppedCluster, words: Words) -> None:
     cluster.outwait_forwarder(client)
     request = cluster.again(client)
     if request is None:
-        raise StepError(f"{client} has not asked for anything yet.", hint="put cart apples")
+        raise StepError(
+            f"{client} has no request to retry", hint="send one first, such as `put cart apples`"
+        )
     _ask(cluster, words, client, request)
 
 
@@ -89,9 +95,9 @@ def flights_meant(cluster: SteppedCluster, said: Sequence[str]) -> list[Flight]:
     wants_all = said[:1] == ["all"]
     found = cluster.air.chosen(said[1:] if wants_all else said)
     if not found:
-        named = " ".join(said)
-        hint = "" if cluster.air.flights else "nothing is under way."
-        raise StepError(f"no message is {named!r}." if named else "there is no message.", hint)
+        if not cluster.air.flights:
+            raise StepError("no messages are in flight")
+        raise StepError(f"no in-flight message matches {' '.join(said)!r}")
     return found if wants_all else found[:1]
 
 
@@ -113,7 +119,7 @@ def pass_time(cluster: SteppedCluster, words: Words) -> None:
 
 
 def _seconds(text: str) -> float:
-    return parse_duration(text, option="the time")
+    return parse_duration(text, option="TIME")
 
 
 def crash(cluster: SteppedCluster, words: Words) -> None:
@@ -133,43 +139,43 @@ def restart(cluster: SteppedCluster, words: Words) -> None:
 def pause(cluster: SteppedCluster, words: Words) -> None:
     name = cluster.started(words.said[0])
     cluster.pause(name)
-    cluster.note(name, "stands still, and what arrives has to wait")
+    cluster.note(name, "is paused and queues incoming messages")
 
 
 def resume(cluster: SteppedCluster, words: Words) -> None:
     name = cluster.started(words.said[0])
-    cluster.note(name, "goes on")
+    cluster.note(name, "resumed")
     cluster.resume(name)
 
 
 def wipe(cluster: SteppedCluster, words: Words) -> None:
     name = cluster.stopped(words.said[0])
     cluster.wipe(name)
-    cluster.note(name, "has an empty disk now")
+    cluster.note(name, "lost all data on its disk")
 
 
 def restore(cluster: SteppedCluster, words: Words) -> None:
     name = cluster.stopped(words.said[0])
     if name not in cluster.backups:
-        raise StepError(f"there is no backup of {name}.", hint=f"backup {name} makes one.")
+        raise StepError(f"{name} has no backup", hint=f"take one first with `backup {name}`")
     cluster.restore(name, cluster.backups[name])
-    cluster.note(name, "has its disk back as it was at its backup")
+    cluster.note(name, "was restored from its backup")
 
 
 def damage(cluster: SteppedCluster, words: Words) -> None:
     name, key = cluster.existing(words.said[0]), words.said[1]
     if not cluster.copy_at(name, key.encode()):
-        raise StepError(f"{name} has no copy of {key}.")
+        raise StepError(f"{name} does not store key {key!r}")
     cluster.damage(name, key.encode())
-    cluster.note(name, f"cannot read its copy of {key} any more")
+    cluster.note(name, f"has a corrupt record for {key}")
 
 
 def disk(cluster: SteppedCluster, words: Words) -> None:
     name, state = cluster.existing(words.said[0]), words.said[1]
     if state not in ("full", "free"):
-        raise StepError("a disk is full or free.", hint=f"disk {name} full")
+        raise StepError(f"unknown disk state {state!r}", hint="use `full` or `free`")
     is_full = cluster.hosts[name].storage.full = state == "full"
-    cluster.note(name, "has a full disk, and takes no writes" if is_full else "has room again")
+    cluster.note(name, "ran out of disk space" if is_full else "has free disk space again")
 
 
 def clock(cluster: SteppedCluster, words: Words) -> None:
@@ -177,15 +183,15 @@ def clock(cluster: SteppedCluster, words: Words) -> None:
     seconds = _seconds(offset[0]) if offset else 0.0
     way, sign = ("behind", -1) if "behind" in words.options else ("ahead", 1)
     cluster.hosts[cluster.existing(name)].wall_ahead_ms = sign * round(seconds * 1000)
-    how = f"{format_duration(seconds)} {way}" if offset else "right"
-    cluster.note(name, f"has a clock that is {how}")
+    how = f"is {format_duration(seconds)} {way}" if offset else "was reset to the correct time"
+    cluster.note("", f"the clock of {name} {how}")
 
 
 def slow(cluster: SteppedCluster, words: Words) -> None:
     name, *turn = words.said
     seconds = cluster.hosts[cluster.existing(name)].turn_s = _seconds(turn[0]) if turn else 0.0
-    told = f"looks at what arrives only every {format_duration(seconds)}"
-    cluster.note(name, told if turn else "is quick again")
+    told = f"processes incoming messages only once every {format_duration(seconds)}"
+    cluster.note(name, told if turn else "is back to normal speed")
 
 
 def cut(cluster: SteppedCluster, words: Words) -> None:
@@ -198,15 +204,18 @@ def cut(cluster: SteppedCluster, words: Words) -> None:
 def heal(cluster: SteppedCluster, words: Words) -> None:
     there = [fault.id for fault in cluster.faults]
     if words.said and words.said[0] not in there:
-        hint = f"there are {listed(there)}." if there else "no link is cut."
-        raise StepError(f"there is no cut {words.said[0]}.", hint)
+        hint = f"use one of these IDs: {', '.join(there)}" if there else "no links are cut"
+        raise StepError(f"unknown fault ID {words.said[0]!r}", hint)
     cluster.heal_links(*words.said)
 
 
 def groups_meant(words: Words) -> list[str]:
     unknown = [word for word in words.said if word not in GROUPS]
     if unknown:
-        raise StepError(f"{unknown[0]!r} is no group.", hint=f"there are {', '.join(GROUPS)}.")
+        raise StepError(
+            f"unknown message group {unknown[0]!r}",
+            hint=f"use one of these groups: {', '.join(GROUPS)}",
+        )
     return words.said
 
 
@@ -214,13 +223,14 @@ def set_quorum(cluster: SteppedCluster, words: Words) -> None:
     now = cluster.node(cluster.somebody()).parts.quorum.config
     wanted = read_pairs(words.said)
     unknown = wanted.keys() - {"r", "w", "mode"}
+    hint = "set `r`, `w` or `mode`, as in `set r=1 w=3 mode=strict`"
     if unknown:
-        raise StepError(f"{min(unknown)!r} cannot be set.", hint="set r=1 w=3 mode=strict")
+        raise StepError(f"cannot change setting {min(unknown)!r} during a run", hint)
     try:
         document = {**msgspec.structs.asdict(now), **wanted}
         quorum = msgspec.convert(document, QuorumConfig, strict=False)
     except msgspec.ValidationError as error:
-        raise StepError(f"that is no quorum: {error}.", hint="set r=1 w=3 mode=strict") from error
+        raise StepError(f"invalid quorum settings: {error}", hint) from error
     quorum.validate()
     cluster.set_quorum(quorum.r, quorum.w, quorum.mode)
 
@@ -229,8 +239,9 @@ def where(cluster: SteppedCluster, words: Words) -> None:
     [key] = words.said
     cluster.somebody()
     owners, others = cluster.ring.preference_list(cluster.ring.partition_of(key.encode()))
-    stand_in = f", and {listed(others)} would stand in, in this order" if others else ""
-    cluster.note("", f"{key} belongs to {listed(owners)}{stand_in}")
+    cluster.note("", f"primary replicas for {key}: {', '.join(owners)}")
+    if others:
+        cluster.note("", f"fallback nodes, in order of preference: {', '.join(others)}")
 
 
 def repair(cluster: SteppedCluster, words: Words) -> None:
@@ -245,11 +256,13 @@ def merkle(cluster: SteppedCluster, words: Words) -> None:
 
 def hints(cluster: SteppedCluster, words: Words) -> None:
     if words.said not in (["hold"], ["release"]):
-        raise StepError("hints are held or released.", hint="hints hold")
+        raise StepError(
+            f"unknown action {words.said[0]!r}", hint="use `hints hold` or `hints release`"
+        )
     is_held = words.said == ["hold"]
     for name in cluster.running():
         cluster.command(name, HINTS_HOLD, held=is_held)
-    cluster.note("", f"all nodes {'keep their hints' if is_held else 'bring their hints home'}")
+    cluster.note("", f"hinted handoff {'paused' if is_held else 'resumed'} on all running nodes")
 
 
 def expect(cluster: SteppedCluster, words: Words) -> None:
@@ -257,14 +270,17 @@ def expect(cluster: SteppedCluster, words: Words) -> None:
     found = claim.look(cluster)
     if not found.holds:
         raise RefutedError(found.why)
-    cluster.note("", f"{claim.text} holds: {found.why.rstrip('.')}")
+    cluster.note("", f"assertion passed: {found.why}")
 
 
 def forget(cluster: SteppedCluster, words: Words) -> None:
     name, key = cluster.started(words.said[0]), words.said[1].encode()
     copy = cluster.hosts[name].storage.committed(cluster.ring.partition_of(key), key)
     if copy is None or not is_deleted(copy.content):
-        raise StepError(f"{name} holds no delete of {words.said[1]}.", hint="del KEY deletes it.")
+        raise StepError(
+            f"{name} has no tombstone for key {words.said[1]!r}",
+            hint=f"delete the key first with `del {quoted(words.said[1])}`",
+        )
     cluster.forget(name, key)
 
 
@@ -272,7 +288,7 @@ def fill(cluster: SteppedCluster, words: Words) -> None:
     count, *given = words.said
     key, value = [*given, *FILLED[len(given) :]]
     if not count.isdecimal() or not 0 < int(count) <= FILL_MAX:
-        raise StepError(f"{count!r} is no number from 1 to {FILL_MAX}.")
+        raise StepError(f"COUNT must be an integer from 1 to {FILL_MAX}, not {count!r}")
     cluster.fill(int(count), key, value)
 
 
@@ -316,7 +332,9 @@ def capacity(cluster: SteppedCluster, words: Words) -> None:
     try:
         capacities = {name: float(text) for name, text in read_pairs(words.said).items()}
     except ValueError as error:
-        raise StepError("a capacity is a number.", hint="such as n1=2.") from error
+        raise StepError(
+            "capacity must be a number", hint="use NODE=NUMBER, such as `n1=2`"
+        ) from error
     _change(cluster, words, reweighing(cluster.config, capacities))
 
 
@@ -327,4 +345,4 @@ def _change(cluster: SteppedCluster, words: Words, wanted: WantedChange) -> None
         return
     cluster.plan(wanted)
     assert cluster.planned is not None
-    cluster.note("", f"{cluster.planned.moves} copies of partitions would move")
+    cluster.note("", f"the change would move {counted(cluster.planned.moves, 'range replica')}")

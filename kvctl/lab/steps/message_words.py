@@ -24,12 +24,12 @@ from kvctl_node.replication.replica.merkle_tree import HASH_BYTES
 REQUESTS, HINTS, MERKLE = "requests", "hints", "merkle"
 PINGS, GOSSIP, MAP = "pings", "gossip", "map"
 GROUPS: Final = {
-    REQUESTS: "what clients ask for",
-    HINTS: "writes on their way home",
-    MERKLE: "comparisons and repair",
-    PINGS: "are you there?",
-    GOSSIP: "who has heard what of whom",
-    MAP: "who owns what",
+    REQUESTS: "client reads and writes",
+    HINTS: "hinted handoff",
+    MERKLE: "anti-entropy repair and tombstone GC",
+    PINGS: "failure detection",
+    GOSSIP: "membership gossip",
+    MAP: "topology changes",
 }
 """The groups of messages, and what they are about."""
 
@@ -40,7 +40,7 @@ class Kind(NamedTuple):
     word: str
     group: str
     sent: str
-    """How it is told that it was sent: `{to}` names the receivers."""
+    """Template for the event of sending it; `Told.sent_to` fills in the fields."""
 
 
 class Told(NamedTuple):
@@ -58,60 +58,81 @@ class Told(NamedTuple):
         between = ": " if self.kind.word in _WITHOUT_VALUE else " = "
         return between.join(part for part in (self.key, self.text) if part)
 
+    @property
+    def for_key(self) -> str:
+        """The phrase ` for KEY`, or "" if the message has no key."""
+        return f" for {self.key}" if self.key else ""
+
+    def sent_to(self, receivers: str) -> str:
+        """Describe sending the message, without the name of the sender."""
+        return self.kind.sent.format(to=receivers, for_key=self.for_key, text=self.text)
+
 
 KINDS: Final[dict[type, Kind]] = {
-    peers.Forward: Kind("forward", REQUESTS, "hands the request to {to}"),
-    peers.ForwardReply: Kind("outcome", REQUESTS, "tells {to} the outcome"),
-    peers.ReplicaPut: Kind("put", REQUESTS, "sends it to {to}"),
-    peers.ReplicaPuts: Kind("put", REQUESTS, "sends them to {to}"),
-    peers.RelayedPut: Kind("put", REQUESTS, "sends it to {to}, to be passed on"),
-    peers.ReplicaPutAck: Kind("stored", REQUESTS, "tells {to} that it is stored"),
-    peers.ReplicaPutReport: Kind("stored", REQUESTS, "tells {to} what it had before"),
-    peers.ReplicaRefused: Kind("refused", REQUESTS, "refuses what {to} asked"),
-    peers.ReplicaGet: Kind("get", REQUESTS, "asks {to} for a copy"),
-    peers.ReplicaGets: Kind("get", REQUESTS, "asks {to} for a copy"),
-    peers.ReplicaSame: Kind("same", REQUESTS, "tells {to} that it has the same"),
-    peers.ReplicaGetReply: Kind("copy", REQUESTS, "tells {to} what it has"),
-    peers.ReplicaScan: Kind("scan", REQUESTS, "asks {to} for a page"),
-    peers.ReplicaScanReply: Kind("page", REQUESTS, "sends {to} a page"),
-    repairs.HandoffPut: Kind("hint", HINTS, "brings {to} what it missed"),
-    repairs.HandoffAck: Kind("taken", HINTS, "tells {to} that it has it now"),
-    repairs.HomeCopies: Kind("home", HINTS, "asks {to} for what lies here and belongs there"),
-    repairs.HomeHeld: Kind("held", HINTS, "tells {to} what it holds"),
-    repairs.MerkleQuery: Kind("hashes", MERKLE, "sends {to} hashes of its Merkle tree"),
-    repairs.MerkleReply: Kind("differing", MERKLE, "tells {to} which of them differ"),
-    repairs.MerkleKeys: Kind("keys", MERKLE, "sends {to} its keys there"),
-    repairs.MerkleKeysReply: Kind("listed", MERKLE, "tells {to} which keys differ"),
-    repairs.RepairKeys: Kind("repair", MERKLE, "sends {to} its copies"),
-    repairs.RepairKeysReply: Kind("repaired", MERKLE, "tells {to} what the merge gave"),
-    repairs.ReapQuestion: Kind("forget?", MERKLE, "asks {to} whether deletes can be forgotten"),
-    repairs.ReapAnswer: Kind("clear", MERKLE, "answers {to}"),
-    repairs.ReapOrder: Kind("forget", MERKLE, "lets {to} forget deletes"),
-    repairs.ReapDone: Kind("forgotten", MERKLE, "tells {to} that it is done"),
-    repairs.ScreenQuestion: Kind("deleted?", MERKLE, "asks {to} what was deleted meanwhile"),
-    repairs.ScreenAnswer: Kind("deleted", MERKLE, "tells {to} what was deleted"),
-    peers.Ping: Kind("ping", PINGS, "pings {to}"),
-    peers.PingAck: Kind("pong", PINGS, "answers the ping of {to}"),
-    peers.GossipDigest: Kind("digest", GOSSIP, "tells {to} how much it knows of whom"),
-    peers.GossipReply: Kind("news", GOSSIP, "tells {to} what it lacks"),
-    peers.GossipDeltas: Kind("news", GOSSIP, "tells {to} news of members"),
-    maps.MapPrepare: Kind("prepare", MAP, "asks {to} for a promise"),
-    maps.MapPromise: Kind("promise", MAP, "promises {to} its vote"),
-    maps.MapAccept: Kind("accept", MAP, "proposes a map to {to}"),
-    maps.MapAccepted: Kind("accepted", MAP, "accepts the map of {to}"),
-    maps.MapOutbid: Kind("outbid", MAP, "refuses {to}: it promised more to another"),
-    maps.MapNews: Kind("map", MAP, "sends {to} a map"),
-    maps.MapStatus: Kind("status", MAP, "tells {to} which map it has"),
+    peers.Forward: Kind("forward", REQUESTS, "forwarded the request{for_key} to {to}"),
+    peers.ForwardReply: Kind("outcome", REQUESTS, "returned the result{for_key} to {to}"),
+    peers.ReplicaPut: Kind("put", REQUESTS, "sent the write{for_key} to {to}"),
+    peers.ReplicaPuts: Kind("put", REQUESTS, "sent the writes{for_key} to {to}"),
+    peers.RelayedPut: Kind(
+        "put", REQUESTS, "sent the write{for_key} to {to} to relay within its data center"
+    ),
+    peers.ReplicaPutAck: Kind("stored", REQUESTS, "sent {to} an acknowledgment{for_key}"),
+    peers.ReplicaPutReport: Kind(
+        "stored", REQUESTS, "sent {to} an acknowledgment{for_key} ({text})"
+    ),
+    peers.ReplicaRefused: Kind("refused", REQUESTS, "rejected the request{for_key} from {to}"),
+    peers.ReplicaGet: Kind("get", REQUESTS, "sent a read request{for_key} to {to}"),
+    peers.ReplicaGets: Kind("get", REQUESTS, "sent read requests{for_key} to {to}"),
+    peers.ReplicaSame: Kind("same", REQUESTS, "sent {to} a read response{for_key} (digests match)"),
+    peers.ReplicaGetReply: Kind("copy", REQUESTS, "sent {to} a read response{for_key} ({text})"),
+    peers.ReplicaScan: Kind("scan", REQUESTS, "requested a page of scan results from {to}"),
+    peers.ReplicaScanReply: Kind("page", REQUESTS, "sent {to} a page of scan results"),
+    repairs.HandoffPut: Kind("hint", HINTS, "sent {to} the hinted write{for_key}"),
+    repairs.HandoffAck: Kind(
+        "taken", HINTS, "sent {to} an acknowledgment of the hinted write{for_key}"
+    ),
+    repairs.HomeCopies: Kind("home", HINTS, "offered its data{for_key} to {to} for handoff"),
+    repairs.HomeHeld: Kind("held", HINTS, "sent {to} a handoff response{for_key}"),
+    repairs.MerkleQuery: Kind("hashes", MERKLE, "sent {to} a Merkle tree query ({text})"),
+    repairs.MerkleReply: Kind("differing", MERKLE, "sent {to} a Merkle tree response ({text})"),
+    repairs.MerkleKeys: Kind("keys", MERKLE, "sent {to} its key digests for the mismatched leaves"),
+    repairs.MerkleKeysReply: Kind("listed", MERKLE, "sent {to} the keys that differ ({text})"),
+    repairs.RepairKeys: Kind("repair", MERKLE, "sent {to} repair data{for_key}"),
+    repairs.RepairKeysReply: Kind(
+        "repaired", MERKLE, "sent {to} the result of merging the repair data"
+    ),
+    repairs.ReapQuestion: Kind("forget?", MERKLE, "sent {to} a tombstone GC query{for_key}"),
+    repairs.ReapAnswer: Kind("clear", MERKLE, "sent {to} a tombstone GC response{for_key}"),
+    repairs.ReapOrder: Kind("forget", MERKLE, "sent {to} a tombstone purge request{for_key}"),
+    repairs.ReapDone: Kind("forgotten", MERKLE, "sent {to} a tombstone purge response{for_key}"),
+    repairs.ScreenQuestion: Kind(
+        "deleted?", MERKLE, "asked {to} which keys on its stale disk have been deleted"
+    ),
+    repairs.ScreenAnswer: Kind("deleted", MERKLE, "sent {to} the result of the stale-disk check"),
+    peers.Ping: Kind("ping", PINGS, "pinged {to}"),
+    peers.PingAck: Kind("pong", PINGS, "replied to a ping from {to}"),
+    peers.GossipDigest: Kind("digest", GOSSIP, "sent {to} a gossip digest"),
+    peers.GossipReply: Kind("news", GOSSIP, "replied to a gossip digest from {to}"),
+    peers.GossipDeltas: Kind("news", GOSSIP, "sent {to} a gossip update"),
+    maps.MapPrepare: Kind("prepare", MAP, "sent {to} a Paxos prepare request"),
+    maps.MapPromise: Kind("promise", MAP, "sent {to} a Paxos promise"),
+    maps.MapAccept: Kind("accept", MAP, "proposed a new topology to {to}"),
+    maps.MapAccepted: Kind("accepted", MAP, "accepted the topology proposed by {to}"),
+    maps.MapOutbid: Kind(
+        "outbid", MAP, "rejected the proposal from {to} in favor of a higher ballot"
+    ),
+    maps.MapNews: Kind("map", MAP, "sent {to} a committed topology"),
+    maps.MapStatus: Kind("status", MAP, "sent {to} its topology status ({text})"),
 }
 """Every message that nodes send each other."""
 WORDS: Final = tuple(dict.fromkeys(kind.word for kind in KINDS.values()))
 
 _WITHOUT_VALUE = ("forward", "outcome", "stored", "refused", "repaired")
 """What these carry is not what their key holds."""
-NOTHING = "nothing"
+NOTHING = "no value"
 _STATES = {
     peers.ReplicaState.ABSENT: NOTHING,
-    peers.ReplicaState.NOT_AUTHORITATIVE: "cannot say",
+    peers.ReplicaState.NOT_AUTHORITATIVE: "not authoritative",
 }
 _REMEMBERED_MAX = 10_000
 
@@ -146,19 +167,19 @@ def reply_text(reply: ClientReply) -> str:
     """An answer to a client in words."""
     match reply:
         case PutDone():
-            told = f"stored by {listed(reply.acked)}"
-            hints = [f"{holder} keeps a hint for {it}" for holder, it in reply.hinted.items()]
-            return ", ".join([told, *hints])
+            told = f"stored on {listed(reply.acked)}"
+            hints = [f"{holder} holds a hint for {it}" for holder, it in reply.hinted.items()]
+            return f"OK ({', '.join([told, *hints])})"
         case GetDone():
-            return f"{copy_text(reply.content)}, from {listed(reply.replied)}"
+            return f"{copy_text(reply.content)} (read from {listed(reply.replied)})"
         case Failed():
-            return f"failed: {printable(reply.message).rstrip('.')}"
-    return "done"
+            return f"error ({printable(reply.message).rstrip('.')})"
+    return "OK"
 
 
 def listed(names: Iterable[str]) -> str:
     """`n1, n2 and n3`."""
-    *most, last = [*names] or ["nobody"]
+    *most, last = [*names] or ["no node"]
     return f"{', '.join(most)} and {last}" if most else last
 
 
@@ -191,7 +212,7 @@ class MessageReader:
         return Told(kind, keys, text)
 
     def _gossip_text(self, message: peers.PeerMessage) -> str:
-        """Heartbeats, and whom members miss: `n1:12 n2:9 misses n3`."""
+        """Heartbeats, and whom members miss: `n1:12 n2:9 suspects n3`."""
         if isinstance(message, peers.GossipDigest):
             entries = decode_digest(message.entries)
             return " ".join(f"{self._name(one.member)}:{one.heartbeat}" for one in entries)
@@ -203,10 +224,10 @@ class MessageReader:
         accused = delta.values.get(StateKey.ACCUSED)
         missed = decode_accused(accused[1]) if accused and isinstance(accused[1], bytes) else ()
         told = f"{self._name(delta.member)}:{delta.heartbeat}"
-        return f"{told} misses {listed(map(self._name, missed))}" if missed else told
+        return f"{told} suspects {listed(map(self._name, missed))}" if missed else told
 
     def _name(self, member: int) -> str:
-        return self._names.get(member, "somebody")
+        return self._names.get(member, "unknown")
 
     def _remember(self, asker: str, number: int, keys: str) -> None:
         self._questions[asker, number] = keys
@@ -233,20 +254,20 @@ def _forward_words(message: peers.Forward) -> tuple[str, str]:
 
 def _relayed_words(message: peers.RelayedPut) -> tuple[str, str]:
     keys, text = _WORDS_OF[type(message.put)](message.put)
-    return keys, f"{text}, for {listed(message.onward)} too" if message.onward else text
+    return keys, f"{text}, relay to {listed(message.onward)}" if message.onward else text
 
 
 _LEVELS = {
-    MerkleLevel.GROUP: ("group", "groups"),
-    MerkleLevel.PARTITION: ("partition", "partitions"),
-    MerkleLevel.LEAF: ("leaf", "leaves"),
+    MerkleLevel.GROUP: ("group hash", "group hashes"),
+    MerkleLevel.PARTITION: ("range hash", "range hashes"),
+    MerkleLevel.LEAF: ("leaf hash", "leaf hashes"),
 }
 
 
 def _hashes_text(message: repairs.MerkleQuery) -> str:
     count, level = len(message.hashes) // HASH_BYTES, MerkleLevel(message.level)
     if level is MerkleLevel.ROOT:
-        return "the root"
+        return "root hash"
     return counted(count, *_LEVELS[level])
 
 
@@ -268,7 +289,7 @@ _WORDS_OF: Final[dict[type, Callable[[Any], tuple[str, str]]]] = {
     repairs.MerkleKeys: lambda one: ("", _keys_text(key for key, _ in one.entries) or "none"),
     repairs.MerkleQuery: lambda one: (
         "",
-        "the last question" if one.closing else _hashes_text(one),
+        "end of exchange" if one.closing else _hashes_text(one),
     ),
     repairs.ReapQuestion: lambda one: (_keys_text(key for key, _ in one.keys), ""),
     repairs.ReapOrder: lambda one: (_keys_text(key for key, _ in one.keys), ""),
@@ -282,8 +303,10 @@ def _state_text(message: Any) -> str:
 
 def _report_text(message: peers.ReplicaPutReport) -> str:
     if message.state == peers.ReplicaState.NOT_AUTHORITATIVE:
-        return "cannot say what was there before"
-    return f"had {_state_text(message)}"
+        return "previous value unknown"
+    if message.state == peers.ReplicaState.ABSENT:
+        return "no previous value"
+    return f"previous value: {_state_text(message)}"
 
 
 _ANSWERS: Final[dict[type, Callable[[Any], str]]] = {
@@ -291,12 +314,12 @@ _ANSWERS: Final[dict[type, Callable[[Any], str]]] = {
     peers.ReplicaPutReport: _report_text,
     peers.ReplicaRefused: lambda one: printable(one.reason),
     peers.ForwardReply: lambda one: reply_text(one.reply),
-    repairs.MerkleReply: lambda one: str(len(one.differing) or "none"),
+    repairs.MerkleReply: lambda one: counted(len(one.differing), "mismatch", "mismatches"),
     repairs.MerkleKeysReply: lambda one: (
         _keys_text([entry[0] for entry in (*one.entries, *one.copies)]) or "none"
     ),
     repairs.RepairKeysReply: lambda one: _keys_text(copy[0] for copy in one.copies),
     maps.MapNews: lambda one: "",
-    maps.MapStatus: lambda one: f"map {one.epoch}",
+    maps.MapStatus: lambda one: f"epoch {one.epoch}",
 }
 """What an answer carries."""

@@ -1,7 +1,7 @@
 """A run: a cluster, and the steps that were taken with it.
 
     run = Run(read_settings(["nodes=3", "seed=7"]))
-    run.take("put cart apples --via n1").said      n1 stores cart = apples, and sends it to n2 ...
+    run.take("put cart apples --via n1").events    ("n1 stored cart = apples", ...)
     run.take("deliver n1>n2 put")
     run.back()                                     as if the last step had not been taken
 
@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from kvctl.lab.steps.grammar import read_step
-from kvctl.lab.steps.journal import Entry, sentence
+from kvctl.lab.steps.journal import Entry, event_lines
 from kvctl.lab.steps.settings import Settings, read_settings
 from kvctl.lab.steps.stepped_cluster import STEP_S, SteppedCluster
 from kvctl_node.errors import StoreError
@@ -33,10 +33,15 @@ class Taken(NamedTuple):
 
     line: str
     """As it was written."""
-    said: str
-    """What it changed, in one sentence."""
+    events: tuple[str, ...]
+    """What it changed, one line per event."""
     entries: tuple[Entry, ...]
     """What happened."""
+
+    @property
+    def said(self) -> str:
+        """The events on one line, for output formats that have one record per step."""
+        return "; ".join(self.events)
 
 
 class Run:
@@ -92,7 +97,7 @@ class Run:
                 self._cluster = None  # it failed half-way
             raise
         entries = tuple(self.cluster.journal[told:])
-        self.taken.append(Taken(line.strip(), sentence(entries), entries))
+        self.taken.append(Taken(line.strip(), event_lines(entries), entries))
         return self.taken[-1]
 
     def forth(self) -> Taken | None:

@@ -109,14 +109,13 @@ def _wrong(
     source: str, line: NumberedLine, error: ValueError | StoreError, possible: list[str]
 ) -> StoreError:
     """What is wrong with a line, what was expected, and what would be possible there."""
-    message = error.message if isinstance(error, StoreError) else f"{error}."
+    message = error.message if isinstance(error, StoreError) else str(error)
     hint = error.hint if isinstance(error, StoreError) else ""
     if possible:
-        told = "; ".join(possible[:POSSIBLE_TOLD_MAX])
-        more = "; ..." if len(possible) > POSSIBLE_TOLD_MAX else ""
-        before = f"{hint}." if hint.startswith("usage:") else hint
-        hint = f"{before} possible here: {told}{more}".strip()
-    where = f"line {line.number} of {source}, {line.text!r}"
+        told = ", ".join(f"`{step}`" for step in possible[:POSSIBLE_TOLD_MAX])
+        before = f"{hint} " if hint.endswith("?") else hint and f"{hint}; "
+        hint = f"{before}steps available at this point include {told}"
+    where = f"line {line.number} of {source} ({line.text!r})"
     if isinstance(error, RefutedError):
         return RefutedError(f"{where}: {message}", error.hint)
     return ScriptError(f"{where}: {message}", hint)

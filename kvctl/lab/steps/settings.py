@@ -71,8 +71,8 @@ def read_settings(words: Iterable[str] = ()) -> Settings:
         elif isinstance(document.setdefault(section, {}), dict):
             document[section][field] = value
         else:
-            raise ConfigError(f"there is no setting {name}.")
-    config = parse_config(msgspec.json.encode(document), toml=False, source="the cluster's line")
+            raise ConfigError(f"unknown setting {name!r}")
+    config = parse_config(msgspec.json.encode(document), toml=False, source="the `cluster` line")
     return Settings(config, seed, words)
 
 
@@ -87,7 +87,7 @@ def read_pairs(words: Iterable[str]) -> dict[str, str]:
     for word in words:
         name, equals, value = word.partition("=")
         if not (name and equals and value):
-            raise ConfigError(f"{word!r} is no setting.", hint="a setting is NAME=VALUE: r=1")
+            raise ConfigError(f"invalid setting {word!r}", hint="use NAME=VALUE, such as `r=1`")
         pairs[name] = value
     return pairs
 
@@ -95,5 +95,5 @@ def read_pairs(words: Iterable[str]) -> dict[str, str]:
 def _number(given: dict[str, str], name: str, usual: int) -> int:
     text = given.pop(name, str(usual))
     if not text.isdecimal():
-        raise ConfigError(f"{name} must be a number, not {text!r}.")
+        raise ConfigError(f"{name} must be a non-negative integer, not {text!r}")
     return int(text)

@@ -24,7 +24,7 @@ from kvctl.lab.steps.journal import Entry, EntryKind
 from kvctl.lab.steps.lab_nodes import LabNodes
 from kvctl.lab.steps.message_words import GOSSIP, listed, text_of
 from kvctl.lab.steps.usage import StepError
-from kvctl.lab.steps.watched_cluster import WatchedCluster
+from kvctl.lab.steps.watched_cluster import CRASH_POINTS, WatchedCluster
 from kvctl.lab.virtual_client import VirtualClient
 from kvctl.lab.virtual_hosts import WALL_START_MS, DeathStep
 from kvctl.output.text.counts import counted
@@ -74,20 +74,20 @@ class SteppedCluster(WatchedCluster):
     def started(self, name: str) -> str:
         """This node, which has to run."""
         if self.hosts[self.existing(name)].node is None:
-            raise StepError(f"{name} is down.", hint=f"restart {name} starts it.")
+            raise StepError(f"{name} is down", hint=f"start it with `restart {name}`")
         return name
 
     def stopped(self, name: str) -> str:
         """This node, which has to be down."""
         if self.hosts[self.existing(name)].node is not None:
-            raise StepError(f"{name} is running.", hint=f"crash {name} ends it.")
+            raise StepError(f"{name} is still running", hint=f"stop it first with `crash {name}`")
         return name
 
     def somebody(self) -> str:
         """A node that is running."""
         for name in self.running():
             return name
-        raise StepError("no node is running.", hint="restart n1 starts one.")
+        raise StepError("no nodes are running", hint="start one with `restart NODE`")
 
     def door(self, key: bytes, named: str) -> str:
         """The node that a client asks: this one, or, as the real client does, an owner that is
@@ -124,8 +124,8 @@ class SteppedCluster(WatchedCluster):
         """Wait for the answer to a step. Raises `StepError` if none comes."""
         if not self.run_until(lambda: request_id in self.replies, seconds):
             raise StepError(
-                "a node that this step asks does not answer: it stands still, or is slow.",
-                hint="resume NODE lets it go on, slow NODE makes it quick.",
+                "a node required for this step is paused or too slow to respond",
+                hint="use `resume NODE` to unpause it, or `slow NODE` to reset its speed",
             )
         return self.replies[request_id]
 
@@ -141,7 +141,7 @@ class SteppedCluster(WatchedCluster):
         has_died = WALL_START_MS + host.ended_s * 1000 >= asked.at_ms
         left_ms = request.deadline_ms + self.config.timing.clock_skew_ms - self.wall_ms
         if is_overwrite and not is_owner and has_died and left_ms > 0:
-            self.note("", f"{client} waits until what {host.name} may have passed on has expired")
+            self.note("", f"{client} waited for any write forwarded by {host.name} to expire")
             self.pass_time(left_ms / 1000)
 
     def again(self, client: str) -> ClientPut | ClientGet | None:
@@ -185,11 +185,12 @@ class SteppedCluster(WatchedCluster):
                 self.send(via, *together)
             self.run_until(lambda: all(one.id in self.replies for one in requests), FILL_S_MAX)
         first, last = key.replace("$n", "1"), key.replace("$n", str(count))
+        keys = first if first == last else f"{first} to {last}"
         stored = sum(isinstance(self.replies.get(one.id), PutDone) for one in requests)
         if stored == count:
-            self.note("", f"the keys {first} to {last} are stored")
+            self.note("", f"wrote {counted(count, 'key')} ({keys})")
         else:
-            self.note("", f"of the keys {first} to {last}, {stored} are acknowledged")
+            self.note("", f"wrote only {stored:,} of {counted(count, 'key')} ({keys})")
 
     def bench(self, options: WorkloadOptions) -> None:
         """Let a client write and read, and check every answer, past the air."""
@@ -202,14 +203,16 @@ class SteppedCluster(WatchedCluster):
             with client.batch() as batch:
                 for key in list(client.keys(f"{KEY_PREFIX}{options.run:x}/")):
                     batch.put(key, None)
-        wrong = f"{found.errors} failed or were wrong: {found.samples[0]}" if found.errors else ""
-        self.note("", f"{found.ops} requests are answered, and {wrong or 'every answer is right'}")
+        requests, errors = counted(found.ops, "request"), counted(found.errors, "error")
+        self.note("", f"the benchmark completed {requests} with {errors}")
+        if found.errors:
+            self.note("", f"first error: {found.samples[0]}")
 
     def list_keys(self, prefix: str) -> None:
         """Let a client list keys, past the air."""
         with self._past_the_air():
             self.listed = list(VirtualClient(self).keys(prefix))
-        self.note("", f"the client finds {counted(len(self.listed), 'key')}")
+        self.note("", f"the scan returned {counted(len(self.listed), 'key')}")
 
     # ------------------------------------------------------------ messages
 
@@ -227,11 +230,13 @@ class SteppedCluster(WatchedCluster):
             quorum = None if request is None else request.counted
             if quorum is not None:
                 count = sum(min(one.among(quorum.acked), one.needed) for one in quorum.groups)
-                self._tell_first(told, flight, f"has {count} of {quorum.needed} answers needed")
+                self._tell_first(
+                    told, flight, f"has {count} of {counted(quorum.needed, 'required response')}"
+                )
             now = self._heartbeats_at(flight)
             newer = [name for name in now if now[name] > heard.get(name, 0)]
             if newer:
-                self._tell_first(told, flight, f"has newer heartbeats of {listed(newer)}")
+                self._tell_first(told, flight, f"received newer heartbeats for {listed(newer)}")
 
     def _tell_first(self, place: int, flight: Flight, text: str) -> None:
         """What a message brought comes before what the receiver does about it."""
@@ -264,7 +269,7 @@ class SteppedCluster(WatchedCluster):
         for flight in flights:
             place = self.air.flights.index(flight)
             self.air.flights.insert(place + 1, copy(flight))
-            self.note("", f"{flight.name} is under way twice")
+            self.note("", f"{flight.name} was duplicated")
 
     def delay(self, flights: Iterable[Flight], seconds: float) -> None:
         """Let each message arrive by itself when so much time has passed."""
@@ -272,7 +277,7 @@ class SteppedCluster(WatchedCluster):
         for flight in flights:
             flight.arrives_s = arrives_s
             self.time.at(arrives_s, partial(self._arrive_late, flight, arrives_s))
-            self.note("", f"{flight.name} arrives in {format_duration(seconds)}")
+            self.note("", f"{flight.name} will arrive in {format_duration(seconds)}")
 
     def _arrive_late(self, flight: Flight, arrives_s: float) -> None:
         if flight in self.air.flights and flight.arrives_s == arrives_s:
@@ -281,7 +286,7 @@ class SteppedCluster(WatchedCluster):
     def settle(self, seconds: float = 0.0) -> None:
         """Deliver what is under way, and what follows from it in so much time, until nothing is."""
         if not (self.air.flights or seconds):
-            self.note("", "no message is under way, and no time passes")
+            self.note("", "no messages are in flight")
         end_s = self.time_s + seconds
         for _ in range(SETTLE_ROUNDS_MAX):
             if not self.air.flights:
@@ -297,47 +302,48 @@ class SteppedCluster(WatchedCluster):
         change(groups)
         if passes:
             self.deliver([one for one in self.air.flights if one.told.kind.group in groups])
-        does = "pass by themselves" if passes else "wait to be delivered"
-        self.note("", f"messages of {listed(groups)} {does} from now on")
+        how = "delivered automatically" if passes else "held for manual delivery"
+        for group in groups:
+            self.note("", f"messages in the `{group}` group will be {how}")
 
     # ------------------------------------------------------------ time
 
     def pass_time(self, seconds: float) -> None:
         """Let time pass. Messages in the air stay there."""
-        self.note("", f"{format_duration(seconds)} pass")
+        self.note("", f"time advanced by {format_duration(seconds)}")
         self.run_for(seconds)
 
     def wait(self) -> None:
         """Let time pass until something happens."""
         began_s, told = self.time_s, len(self.journal)
         happens = self.run_until(lambda: len(self.journal) > told, WAIT_MAX_S)
-        passed = f"{format_duration(self.time_s - began_s)} pass"
+        passed = f"time advanced by {format_duration(self.time_s - began_s)}"
         if not happens:
-            passed += ", and nothing happens"
+            passed += " with no events"
         self.journal.insert(told, Entry(EntryKind.HAPPENED, "", passed))
 
     # ------------------------------------------------------------ machines and links
 
     def crash(self, name: str) -> None:
         """kill -9, now."""
-        self.kill(name, "crashes, and its disk stays")
+        self.kill(name, "crashed (disk intact)")
 
     def crash_storing(self, name: str, step: DeathStep) -> None:
         """Let a node die in the next turn in which it stores something."""
         self.hosts[name].dies_at = step
-        self.note(name, f"will crash when it stores something, {step.value}")
+        self.note(name, f"will crash during its next write, {CRASH_POINTS[step]}")
 
     def restart(self, name: str) -> None:
         """Start the node on the disk that it had; if it runs, end it first."""
         if self.hosts[name].node is not None:
-            self.kill(name, "ends")
+            self.kill(name, "stopped")
         self.start(name)
 
     def reboot(self, name: str) -> None:
         """The machine loses its power, and with it perhaps the last commits: from then on the node
         numbers its versions anew."""
         if self.hosts[name].node is not None:
-            self.kill(name, "loses its power")
+            self.kill(name, "lost power")
         self.hosts[name].boots += 1
         self.start(name)
 
@@ -351,18 +357,21 @@ class SteppedCluster(WatchedCluster):
         fault.validate()
         self._cuts += 1
         self.faults.append(fault)
-        told = f"every {kind} is lost on the links {listed(ways)}"
-        self.note("", told if kind else f"the links {listed(ways)} are cut")
+        named = f"{'link' if len(ways) == 1 else 'links'} {listed(ways)}"
+        told = f"`{kind}` messages will be dropped on {named}" if kind else f"cut {named}"
+        self.note("", f"{told} (fault {fault.id})")
 
     def heal_links(self, fault_id: str = "") -> None:
         """Lift one fault, or all."""
         self.faults = [one for one in self.faults if fault_id not in ("", one.id)]
-        self.note("", "other links are still cut" if self.faults else "all links are whole")
+        active = listed(fault.id for fault in self.faults)
+        told = f"healed fault {fault_id} (still active: {active})"
+        self.note("", told if self.faults else "healed all links")
 
     def backup(self, name: str) -> None:
         """Keep a copy of a disk."""
         self.backups[name] = self.copy_disk(name)
-        self.note(name, "has a backup of its disk")
+        self.note(name, "was backed up")
 
     # ------------------------------------------------------------ operators
 
@@ -406,14 +415,18 @@ class SteppedCluster(WatchedCluster):
         for name in self.awake():
             if name in self.ring.members and name not in wanted.leaving:
                 return name
-        raise InvalidRequestError("no member that stays is running.")
+        raise InvalidRequestError(
+            "the change requires a running node that will remain in the cluster"
+        )
 
     def _admit_new_disks(self) -> None:
         """Admit new disks without a vote if they are too many for one, as `kvctl node` does."""
         nodes = LabNodes(self)
         if forced := forced_admission(nodes):
             via, request = forced
-            self.note("", "too many disks are new for a vote, so they are admitted without one")
+            self.note(
+                "", "new disks were admitted without consensus because too many nodes lost theirs"
+            )
             self.command(via, LOST, **asdict(request))
             self.run_until(lambda: are_disks_known(nodes.told(CHANGES)), AGREEING_S)
 
@@ -426,13 +439,13 @@ class SteppedCluster(WatchedCluster):
             return set(names) <= set(said.lost)
 
         if not self.run_until(is_agreed, AGREEING_S):
-            raise UnavailableError(f"the members do not agree that {listed(names)} is lost.")
+            raise UnavailableError(f"cannot reach consensus on force-removing {listed(names)}")
 
     def _part_from(self, names: Collection[str]) -> None:
         """End nodes that have left, as soon as nobody needs them any more."""
         for name in dispensable(tuple(names), LabNodes(self).told(CHANGES)):
             if self.hosts[name].node is not None:
-                self.kill(name, "has left, and ends")
+                self.kill(name, "left the cluster and stopped")
             self.hosts[name].retired = True
             nodes = tuple(one for one in self.config.nodes if one.name != name)
             self.config = replace(self.config, nodes=nodes)

@@ -35,7 +35,8 @@ class Words(NamedTuple):
         if text in LEVELS:
             return int(Level.parse(text))
         if not text.isdecimal() or len(text) > DIGITS_MAX:
-            raise StepError(f"-{option} must be a number below a million, not {text!r}.")
+            flag = f"-{option}" if len(option) == 1 else f"--{option}"
+            raise StepError(f"{flag} must be an integer from 0 to 999999, not {text!r}")
         return int(text)
 
 
@@ -50,16 +51,17 @@ def read_words(usage: str, rest: Sequence[str]) -> Words:
         elif name == word or not name:
             words.said.append(word)
         elif name not in options:
-            raise StepError(f"there is no {word} here.", hint=f"usage: {usage}")
+            raise StepError(f"unknown option {word!r}", hint=f"usage: {usage}")
         else:
             value = next(waiting, None) if options[name] else ""
             if value is None:
-                raise StepError(f"{word} needs a value.", hint=f"usage: {usage}")
+                raise StepError(f"option {word} requires a value", hint=f"usage: {usage}")
             words.options[name] = value
     fewest, most = _count_in(usage)
-    if not fewest <= len(words.said) <= most:
-        much = "too little" if len(words.said) < fewest else "too much"
-        raise StepError(f"that is {much} for this step.", hint=f"usage: {usage}")
+    if len(words.said) < fewest:
+        raise StepError("missing argument", hint=f"usage: {usage}")
+    if len(words.said) > most:
+        raise StepError(f"unexpected argument {words.said[most]!r}", hint=f"usage: {usage}")
     return words
 
 

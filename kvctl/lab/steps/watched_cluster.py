@@ -28,9 +28,9 @@ from kvctl.lab.steps.message_words import (
     text_of,
 )
 from kvctl.lab.virtual_cluster import VirtualCluster
-from kvctl.lab.virtual_hosts import Host
+from kvctl.lab.virtual_hosts import DeathStep, Host
 from kvctl_node.causality.context_token import encode_token
-from kvctl_node.causality.siblings import decode_object, encode_context
+from kvctl_node.causality.siblings import decode_object, encode_context, is_deleted
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.ownership.ring.key_hash import partition_of
 from kvctl_node.ownership.ring.partition_map import PartitionMap
@@ -61,6 +61,12 @@ SAID_OTHERWISE = KEY_EVENTS | {
 }
 """Events that tell what copies or other events tell already."""
 KEYS_TOLD_MAX = 3
+CRASH_POINTS = {
+    DeathStep.BEFORE_COMMIT: "before committing",
+    DeathStep.BEFORE_SEND: "after committing but before replying",
+}
+"""Descriptions of the points in a write at which the `crash` step can stop a node."""
+_CRASHES = {f"died {step.value}": f"crashed {when}" for step, when in CRASH_POINTS.items()}
 
 
 class WatchedCluster(VirtualCluster):
@@ -146,7 +152,7 @@ class WatchedCluster(VirtualCluster):
     def tell_of(self, kind: EntryKind, flight: Flight) -> None:
         """Something happened to a message."""
         told = flight.told
-        words = (told.line, flight.receiver, told.kind.word, told.kind.sent, told.key)
+        words = (told.line, flight.receiver, told.kind.word, told)
         self.journal.append(Entry(kind, flight.sender, *words))
 
     # ------------------------------------------------------------ what the world tells
@@ -156,7 +162,7 @@ class WatchedCluster(VirtualCluster):
         host.storage.witnesses.append(DiskWatch(self, host.name, host.storage))
 
     def on_death(self, name: str, why: str) -> None:
-        self.note(name, why.replace("died", "dies", 1))
+        self.note(name, _CRASHES.get(why) or why.replace("ended:", "exited:", 1))
 
     def send(self, via: str, *requests: ClientRequest) -> None:
         for request in requests:
@@ -262,20 +268,26 @@ class DiskWatch:
             self._cluster.log.stored.setdefault(place.key, []).append(content)
             if content != (b"" if before is None else before.content):
                 (stored if content else dropped).append((place.key, content))
-        self._tell("stores", stored)
-        self._tell("drops its copy of", dropped)
+        self._tell("stored", stored)
+        self._tell("removed", dropped)
 
     def _tell(self, verb: str, changed: list[tuple[bytes, bytes]]) -> None:
         if len(changed) > KEYS_TOLD_MAX:
-            self._cluster.note(self._name, f"{verb} {len(changed)} keys")
+            self._cluster.note(self._name, f"{verb} {len(changed):,} keys")
             return
         for key, content in changed:
-            value = f" = {self._copy_text(content)}" if content else ""
-            self._cluster.note(self._name, f"{verb} {text_of(key)}{value}")
+            self._cluster.note(self._name, f"{verb} {self._record_text(text_of(key), content)}")
+
+    def _record_text(self, key: str, content: bytes) -> str:
+        if not content:
+            return f"its record for {key}"
+        if is_deleted(content):
+            return f"a tombstone for {key}"
+        return f"{key} = {self._copy_text(content)}"
 
     def _copy_text(self, content: bytes) -> str:
         """Its versions, and the length of its version vector once that is more than the owners'."""
         entries = len(decode_object(content).context.vector)
         if entries <= self._cluster.config.quorum.n:
             return copy_text(content)
-        return f"{copy_text(content)}, with {entries} entries in its version vector"
+        return f"{copy_text(content)} ({entries} vector clock entries)"

@@ -62,5 +62,5 @@ class JudgedRun(Run):
             raise
         except Exception as error:  # noqa: BLE001 - the top of a run
             self.violation = as_violation(error)
-            self.taken.append(Taken(line, str(self.violation), ()))
+            self.taken.append(Taken(line, (str(self.violation),), ()))
             return self.taken[-1]

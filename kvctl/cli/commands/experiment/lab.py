@@ -22,6 +22,7 @@ from kvctl.lab.puzzles.progress import Progress as Solved
 from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, puzzle_named
 from kvctl.lab.search.search import find
 from kvctl.lab.steps.diagram import draw
+from kvctl.lab.steps.run import Taken
 from kvctl.lab.steps.script import Script, read_script
 from kvctl.lab.steps.settings import read_settings
 from kvctl.lab.steps.state import document_of, messages_of
@@ -29,18 +30,19 @@ from kvctl.output.documents.lab import LabPuzzle, LabPuzzles, LabStep, LabWay
 from kvctl.output.terminal.output import Columns, Output, OutputFormat, Table
 from kvctl.output.terminal.progress import Progress
 from kvctl.output.terminal.screen import check_terminal
+from kvctl.output.text.counts import counted
 from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
 from kvctl_node.errors import InvalidRequestError
 
 STDIN = "-"
 RUNS = 300
-Seed = Annotated[int, "Of all chance in it.", Between(0, 10**18)]
+Seed = Annotated[int, "Random seed; the same seed gives the same run.", Between(0, 10**18)]
 _MESSAGES: Columns = {
     "FROM": "sender",
     "TO": "receiver",
     "KIND": "kind",
     "KEY": "key",
-    "CARRIES": "text",
+    "CONTENT": "text",
 }
 _PUZZLES: Columns = {
     ">#": "number",
@@ -57,24 +59,26 @@ def known_puzzles(_: str | None) -> Iterable[str]:
 @command("open", draws=True)
 def open_lab(
     run: Invocation,
-    file: Annotated[str, "FILE", "A run to go on with: a file, or an example."] = "",
+    file: Annotated[str, "FILE", "Lab script or built-in example to open."] = "",
     *,
-    nodes: Annotated[int, "-n", "--nodes", "How many nodes.", NODE_COUNT] = 3,
+    nodes: Annotated[int, "-n", "--nodes", "Number of nodes.", NODE_COUNT] = 3,
     seed: Seed = 0,
-    script: Annotated[str, "FILE", "Take its steps and tell what they do; - is a pipe."] = "",
+    script: Annotated[str, "FILE", "Lab script to run non-interactively; - reads stdin."] = "",
 ) -> None:
     """Play with a cluster whose time stands still.
 
-    It runs the code of real nodes, without processes. A message arrives when you deliver it, and
-    time passes when you say so. `kvctl help lab` has all steps.
+    The lab runs the real node code in a single process, on a simulated network and clock. You
+    decide when each message is delivered and when time advances. See `kvctl help lab` for the list
+    of steps.
 
     Examples:
-      kvctl lab -n 5                            on the dashboard, with five nodes
-      kvctl lab hint                            an example; the right arrow takes its steps
-      kvctl lab run.lab                         go on where somebody has stopped
-      kvctl lab --script run.lab                tell what each step in a file does
-      kvctl lab --script run.lab -o mermaid     a sequence diagram; -o json has all states
-      echo 'put cart apples' | kvctl lab        steps from a pipe
+      kvctl lab -n 5                            open the lab with five nodes
+      kvctl lab hint                            step through an example with the right arrow
+      kvctl lab run.lab                         resume a saved run
+      kvctl lab --script run.lab                run a script and print its events
+      kvctl lab --script run.lab -o mermaid     print a sequence diagram
+      kvctl lab --script run.lab -o json        print the steps and the final state as JSON
+      echo 'put cart apples' | kvctl lab        read steps from stdin
     """
     by_hand = sys.stdin.isatty()
     place = script or file or ("" if by_hand else STDIN)
@@ -93,19 +97,19 @@ def _read(place: str, usual: list[str]) -> Script:
     if not place:
         return read_script("", usual=usual)
     if place == STDIN:
-        return read_script(_piped(), "the input", usual)
+        return read_script(_piped(), "stdin", usual)
     if place in EXAMPLES and not Path(place).exists():
         return read_script(example_text(place), place)._replace(here=0)
     try:
         data = Path(place).read_bytes()
     except OSError as error:
-        hint = f"the examples are {', '.join(EXAMPLES)}."
-        raise InvalidRequestError(f"cannot read {place}: {error.strerror}.", hint) from error
+        hint = f"specify a lab script or one of these examples: {', '.join(EXAMPLES)}"
+        raise InvalidRequestError(f"cannot read {place}: {error.strerror}", hint) from error
     return read_script(_text_of(data, place), place, usual)
 
 
 def _piped() -> str:
-    return _text_of(sys.stdin.buffer.read(), "the input")
+    return _text_of(sys.stdin.buffer.read(), "stdin")
 
 
 def _text_of(data: bytes, source: str) -> str:
@@ -113,7 +117,7 @@ def _text_of(data: bytes, source: str) -> str:
         return plain_text(data).decode()
     except UNREADABLE as error:
         raise InvalidRequestError(
-            f"{source} has no steps: {why_unreadable(error, data)}."
+            f"cannot read steps from {source}: {why_unreadable(error, data)}"
         ) from error
 
 
@@ -127,28 +131,36 @@ def _play(out: Output, script: Script) -> None:
             out.line(f"{taken.line}\t{taken.said}")
         elif out.format is OutputFormat.TABLE:
             out.line(taken.line)
-            out.sentence(f"    {taken.said}")
+            _print_events(out, taken)
     if out.format is OutputFormat.MERMAID:
         out.content(draw(played).encode())
     elif out.format is OutputFormat.JSON:
         out.json_line(document_of(played))
     elif out.format is OutputFormat.TABLE and (under_way := messages_of(played)):
-        out.result({}, Table.of(under_way, _MESSAGES, title="under way"))
+        out.result({}, Table.of(under_way, _MESSAGES, title="in flight"))
+
+
+def _print_events(out: Output, taken: Taken) -> None:
+    for event in taken.events:
+        out.sentence(f"    {event}")
 
 
 @command("find", goes_on=True)
 def find_way(
     run: Invocation,
-    claim: Annotated[str, "CLAIM", "What is to hold in the end: 'siblings(cart) > 1'."],
-    settings: Annotated[Names, "NAME=VALUE", "Such as r=1 w=1.", known_settings(CHANGEABLE)] = (),
+    claim: Annotated[str, "CLAIM", "Assertion to satisfy, such as 'siblings(cart) > 1'."],
+    settings: Annotated[
+        Names, "NAME=VALUE", "Cluster settings, such as r=1 w=1.", known_settings(CHANGEABLE)
+    ] = (),
     *,
     seed: Seed = 0,
-    runs: Annotated[int, "How many short runs to try.", Between(1)] = RUNS,
+    runs: Annotated[int, "Maximum number of random runs to try.", Between(1)] = RUNS,
 ) -> ExitCode:
     """Find a few steps that lead to a state.
 
-    It tries short runs by chance, and leaves out of the first that gets there whatever is not
-    needed. What it prints is a file for `kvctl lab`. It exits with 1 if it finds no way.
+    Generates short random runs until one satisfies the assertion, removes the unnecessary steps,
+    and prints the result as a script for `kvctl lab`. Exits with code 1 if no run satisfies the
+    assertion.
 
     Examples:
       kvctl lab find 'siblings(cart) > 1'
@@ -164,38 +176,38 @@ def find_way(
         run.out.json_line(LabWay(wanted.text, way.runs, way.steps, script))
     elif script is not None:
         run.out.content(script.encode())
-    effort = f"{way.runs:,} short runs with {way.steps:,} steps"
+    effort = f"{counted(way.runs, 'run')} ({counted(way.steps, 'step')})"
     if script is None:
-        run.out.note(f"no way was found in {effort}. --runs tries more, --seed others.")
+        run.out.note(f"no match found after {effort}; increase --runs or try another --seed")
         return ExitCode.NO
-    run.out.told(f"found in {effort}.")
+    run.out.told(f"found a match after {effort}")
     return ExitCode.DONE
 
 
 @command("puzzles")
 def work_on_puzzles(
     run: Invocation,
-    name: Annotated[str, "NAME", "A puzzle, by name or number.", known_puzzles] = "",
+    name: Annotated[str, "NAME", "Puzzle name or number.", known_puzzles] = "",
     *,
-    hint: Annotated[bool, "Show one more hint."] = False,
-    solution: Annotated[bool, "Play a solution, and explain its steps."] = False,
+    hint: Annotated[bool, "Show the next hint."] = False,
+    solution: Annotated[bool, "Show a solution and explain each step."] = False,
 ) -> ExitCode:
     """Bring about what a replicated store can do to its users.
 
-    Without a name it lists all puzzles. With one it opens the lab, and says how far the goal is.
-    Any way to the goal solves a puzzle.
+    Without NAME, lists the puzzles. With NAME, opens that puzzle in the lab and shows your progress
+    toward its goal. Any sequence of allowed steps that reaches the goal solves the puzzle.
 
     Examples:
-      kvctl lab puzzles                         list them
-      kvctl lab puzzles old-value               work on the first
-      kvctl lab puzzles old-value < run.lab     try the steps in a file
-      kvctl lab puzzles old-value --hint
+      kvctl lab puzzles                         list the puzzles
+      kvctl lab puzzles old-value               open the first puzzle
+      kvctl lab puzzles old-value < run.lab     check a solution from a file
+      kvctl lab puzzles old-value --hint        show the next hint
     """
     solved = Solved()
     if not name:
         found = [_document(puzzle, solved) for puzzle in all_puzzles()]
         run.out.result(LabPuzzles(found), Table.of(found, _PUZZLES), found)
-        run.out.told("kvctl lab puzzles NAME begins one.")
+        run.out.told("run `kvctl lab puzzles NAME` to start a puzzle")
         return ExitCode.DONE
     puzzle = puzzle_named(name)
     if hint:
@@ -238,13 +250,20 @@ def _replay(out: Output, puzzle: Puzzle) -> None:
             out.sentence(line.removeprefix("# "))
         else:
             _take(out, attempt, line)
+    _print_lesson(out, puzzle)
+
+
+def _print_lesson(out: Output, puzzle: Puzzle) -> None:
+    out.line("")
+    for sentence in puzzle.lesson:
+        out.sentence(sentence)
 
 
 def _take(out: Output, attempt: Attempt, line: str) -> None:
     taken = attempt.take(line)
     if taken is not None:
         out.line(f"> {taken.line}")
-        out.sentence(taken.said)
+        _print_events(out, taken)
 
 
 def _try_steps(out: Output, puzzle: Puzzle, solved: Solved) -> ExitCode:
@@ -260,5 +279,6 @@ def _try_steps(out: Output, puzzle: Puzzle, solved: Solved) -> ExitCode:
         out.sentence(f"not solved: {found.why}")
         return ExitCode.NO
     solved.solve(puzzle.name, steps)
-    out.sentence(f"solved in {len(steps)} steps: {found.why}")
+    out.sentence(f"solved in {counted(len(steps), 'step')}: {found.why}")
+    _print_lesson(out, puzzle)
     return ExitCode.DONE
