@@ -200,7 +200,8 @@ def _conclusion(history: History, findings: Sequence[Finding]) -> tuple[Result, 
     if missed:
         errors = [fault.error for fault in history.faults if fault.kind in missed and fault.error]
         reason = f": {errors[0].rstrip('.')}" if errors else ""
-        return Result.UNKNOWN, f"The injected {_listed(missed)} faults had no effect{reason}."
+        faults = "fault" if len(missed) == 1 else "faults"
+        return Result.UNKNOWN, f"The {_listed(missed)} {faults} had no effect{reason}."
     gave_up = [finding for finding in findings if finding.gave_up]
     if gave_up:
         first = gave_up[0]
