@@ -76,10 +76,10 @@ def test_records_move_there_and_back_and_the_table_is_told_before_it_is_made(
     planned = kvctl("load", "--dry-run", "--target", there)
     assert b"CREATE TABLE IF NOT EXISTS moved.records" in planned.stdout
     nothing = kvctl("dump", "--target", there)
-    assert (nothing.code, "there is no table moved.records" in nothing.stderr) == (2, True)
+    assert (nothing.code, "table moved.records does not exist" in nothing.stderr) == (2, True)
     for _ in range(2):
         loaded = kvctl("load", str(records), "--target", there)
-        assert (loaded.code, "301 keys are there as sent" in loaded.stderr) == (0, True)
+        assert (loaded.code, "verified 301 keys" in loaded.stderr) == (0, True)
     dumped = kvctl("dump", "--sort", "--target", there)
     assert (dumped.code, dumped.lines) == (0, lines)
 
@@ -109,7 +109,7 @@ def test_a_value_that_a_clock_ahead_has_written_is_named_after_a_load(
     loaded = Command(monkeypatch)(
         "load", "--target", f"{url}/ahead", stdin=b'{"key":"a","value":"new"}'
     )
-    assert (loaded.code, "1 are not: a" in loaded.stderr) == (1, True)
+    assert (loaded.code, "1 did not match: a" in loaded.stderr) == (1, True)
 
 
 @pytest.mark.parametrize(
@@ -166,7 +166,7 @@ def test_a_check_shows_what_the_last_writer_costs(
     assert verdict.result is result, verdict.why
     if workload == "set":
         assert verdict.violations[0].guarantee is Guarantee.DURABILITY
-        assert "was acknowledged and is lost" in verdict.why
+        assert "was acknowledged and then lost" in verdict.why
 
 
 def test_it_is_measured_and_left_as_it_was(url: str) -> None:

@@ -83,7 +83,7 @@ def test_a_program_checks_its_cluster_by_a_method(three_nodes: Cluster, tmp_path
     verdict = three_nodes.check("set", time="300ms", out=str(tmp_path / "run"))
     assert verdict.result is Result.VALID
     assert (tmp_path / "run" / "history.jsonl").stat().st_size > 0
-    with pytest.raises(InvalidRequestError, match="there is no fault 'fire'"):
+    with pytest.raises(InvalidRequestError, match="unknown fault 'fire'"):
         three_nodes.check(faults="fire")
 
 
@@ -107,7 +107,7 @@ def test_a_cluster_that_never_came_up_is_unknown(tmp_path: Path) -> None:
     process = start_kvctl(tmp_path, "check", "--nodes", "1", "--time", "1s")
     out, err = process.communicate(timeout=TIMEOUT_S)
     assert (process.returncode, out) == (7, "")
-    assert "the cluster never came up, so nothing was checked" in err
+    assert "the cluster failed to start, so nothing was checked" in err
 
 
 def test_the_fixture_passes_a_store_that_keeps_its_promises_and_keeps_the_files(
@@ -128,7 +128,9 @@ def test_the_fixture_passes_a_store_that_keeps_its_promises_and_keeps_the_files(
 def test_the_fixture_fails_on_a_broken_promise_with_the_first_lines_of_the_report(
     kvctl_check: Callable[..., Verdict], three_nodes: Cluster
 ) -> None:
-    with pytest.raises(pytest.fail.Exception, match=r"^invalid: linearizability: no order of"):
+    with pytest.raises(
+        pytest.fail.Exception, match=r"^invalid: linearizability was violated: these"
+    ):
         kvctl_check(
             "siblings",
             time="1s",

@@ -142,7 +142,7 @@ def test_healing_lifts_what_kvctl_has_forgotten_and_ids_are_not_given_out_twice(
     second = cluster.isolate("n2", inward=False)
     assert [fault.id for fault in cluster.faults()] == [first, second]
     assert first != second
-    with pytest.raises(InvalidRequestError, match="no fault 'f999'"):
+    with pytest.raises(InvalidRequestError, match="unknown fault 'f999'"):
         cluster.heal("f999")
     assert [fault.id for fault in cluster.heal(second)] == [second]
     assert [fault.id for fault in cluster.heal()] == [first]
@@ -201,7 +201,7 @@ def test_hints_wait_while_held_and_go_home_when_told(
     assert "(held)" in held.stderr
     vain = kvctl("wait", "hints=0", "--timeout", "1s")
     assert vain.code == 124
-    assert "keeps" in vain.stderr
+    assert " for n3" in vain.stderr
     kvctl("hints", "release")
     (done,) = documents(kvctl("handoff", "-o", "json"))
     assert done == {"total": 0, "queues": [], "dropped": 0, "silent": []}

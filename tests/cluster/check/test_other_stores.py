@@ -73,7 +73,7 @@ def test_a_redis_that_hides_how_it_was_started_is_not_killed(tmp_path: Path) -> 
         verdict = run_check(plan, out=tmp_path / "run").verdict
         assert answers(url)
     assert verdict.result is Result.UNKNOWN
-    assert "hides how it was started" in verdict.why
+    assert "cannot read the original command line" in verdict.why
 
 
 @pytest.fixture(params=[pytest.param("etcd", marks=ETCD), pytest.param("redis", marks=REDIS)])
@@ -128,7 +128,7 @@ def test_a_redis_cluster_of_one_server_is_a_target(
         url = f"{server}/0"
         kvctl_command = Command(monkeypatch)
         refused = kvctl_command("load", "--target", url, stdin=b'{"key":"a","value":"1"}')
-        assert (refused.code, "itself failed" in refused.stderr) == (1, False)  # it has no slots
+        assert (refused.code, "internal error" in refused.stderr) == (1, False)  # it has no slots
         with redis.from_url(url) as client:
             client.execute_command("CLUSTER ADDSLOTSRANGE", 0, 16383)
             wait_until(lambda: client.cluster("INFO")["cluster_state"] == "ok")
@@ -150,8 +150,8 @@ def test_what_a_dump_of_redis_lacks_is_told(
     keys = [next(iter(one.values())) for one in dumped.lines]
     assert (dumped.code, keys) == (1, ["a", "brief", "/w=="])
     for told in (
-        "left out: the expiry time of 1 key.",
-        "left out: 1 key with a list, a hash or the like.",
+        "the expiry time of 1 key",
+        "1 key of a non-string type",
     ):
         assert told in dumped.stderr
 

@@ -50,4 +50,4 @@ def test_redis_cluster_loses_acknowledged_writes_when_a_master_is_killed_at_the_
         verdict = run_check(plan, out=tmp_path / "run").verdict
     assert verdict.result is Result.INVALID, verdict.why
     assert verdict.violations[0].guarantee is Guarantee.DURABILITY
-    assert "was acknowledged and is lost" in verdict.why
+    assert "was acknowledged and then lost" in verdict.why

@@ -62,8 +62,8 @@ def test_a_backup_fills_any_cluster_with_what_was_there(
         content[len(content) // 2] ^= 1
         (broken / "records.jsonl.gz").write_bytes(content)
         for directory, reason in (
-            (broken, "damaged"),
-            (tmp_path, "no complete backup"),
+            (broken, "corrupt"),
+            (tmp_path, "does not contain a complete backup"),
             (place, "not empty"),
         ):
             options = () if directory == place else ("--replace",)

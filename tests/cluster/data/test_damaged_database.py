@@ -34,7 +34,7 @@ def test_a_damaged_database_is_said_wherever_one_looks_and_the_way_out_works(
             batch.put(key, value, w=2)
     two_nodes.stop("n1")
     flip(two_nodes.directory.node("n1") / "data.sqlite", place=4099)
-    with pytest.raises(NodeStartError, match=r"[Dd]amage") as refusal:
+    with pytest.raises(NodeStartError, match="is corrupt") as refusal:
         two_nodes.start("n1")
     way_out = f"kvctl -c {two_nodes.name} wipe n1"
     assert f"`{way_out}`" in refusal.value.hint

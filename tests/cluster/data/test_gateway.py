@@ -99,7 +99,10 @@ def test_a_crowd_of_strangers_reads_nothing_and_writes_nothing(
             stranger = crowd.enter_context(socket.create_connection(("127.0.0.1", port)))
             stranger.settimeout(10)
         stranger.sendall(b"POST / HTTP/1.1\r\nHost: here\r\n\r\nSET mine stolen\r\n")
-        assert stranger.recv(200) == b"-ERR Protocol error: this is not a web server.\r\n"
+        assert (
+            stranger.recv(200)
+            == b"-ERR Protocol error: received an HTTP request on the Redis port\r\n"
+        )
         assert client.get("mine") == b"kept"
     with pytest.raises(redis.AuthenticationError):
         redis.Redis(port=port, retry=Retry(NoBackoff(), 0)).get("mine")
@@ -112,7 +115,7 @@ def test_redis_cli_works_and_is_told_what_is_refused(port: int) -> None:
         command, input=b"set k v\nget k\nincr k\n", capture_output=True, check=False
     )
     assert done.stdout.splitlines()[:2] == [b"OK", b"v"]
-    assert b"INCR is refused" in done.stdout
+    assert b"INCR is not supported" in done.stdout
 
 
 def test_a_port_that_is_taken_is_named_and_the_gateway_stays_where_it_was(
@@ -133,6 +136,6 @@ def test_a_gateway_that_died_is_missed_by_doctor_and_brought_back_by_up(
     killed = psutil.Process(process.pid)
     killed.kill()
     killed.wait()
-    assert any("the gateway" in one.message for one in Home(two_nodes.home).doctor())
+    assert any("gateway" in one.message for one in Home(two_nodes.home).doctor())
     assert two_nodes.up().warnings == ()
     assert redis.Redis(port=port, password=PASSWORD).get("before") == b"its end"

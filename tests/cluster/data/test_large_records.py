@@ -23,7 +23,7 @@ def fill(client: Client, via: str) -> list[bytes]:
         try:
             client.put("k", value, via=via, blind=True, w=1)
         except OverloadedError as error:
-            assert "siblings would have" in error.message
+            assert "siblings would total" in error.message
             return taken
         taken.append(value)
     raise AssertionError("no record is too large")

@@ -235,7 +235,7 @@ def test_tests_of_a_worker_share_a_cluster_and_a_failure_tells_of_it(project: Pr
 
 def test_a_failure_is_told_though_its_cluster_is_gone() -> None:
     sections = dict(report_sections("own", Cluster(nodes=1), since_ms=0))
-    assert sections["own: events"] == "not known: the cluster is not started."
+    assert sections["own: events"] == "unavailable: the cluster has not been started"
 
 
 def test_each_test_has_the_shared_cluster_whole_and_empty(project: Project) -> None:

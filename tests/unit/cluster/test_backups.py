@@ -29,7 +29,7 @@ def test_of_two_backups_into_one_directory_the_first_to_end_stays_whole(tmp_path
         write_backup(client_with("b", "c"), "shop", tmp_path, r=2)
 
     (tmp_path / f"{RECORDS}.0123abcd").write_bytes(b"of one that was killed")
-    with pytest.raises(InvalidRequestError, match="there is a backup"):
+    with pytest.raises(InvalidRequestError, match="already contains a backup"):
         write_backup(client_with("a"), "shop", tmp_path, r=2, on_key=overtake)
     assert read_summary(tmp_path).keys == 2
     assert {path.name for path in tmp_path.iterdir()} == {RECORDS, SUMMARY}

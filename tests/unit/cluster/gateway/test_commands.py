@@ -99,7 +99,7 @@ def test_nothing_is_chosen_among_siblings(gateway: MemoryGateway) -> None:
     gateway.batch.objects[b"k"] = stored(b"red", b"blue")
     for line in ("GET k", "MGET a k", "STRLEN k", "GETRANGE k 0 1"):
         answer = gateway.ask(session, line)
-        assert answer.startswith(b"-CONFLICT k has 2 siblings: KV.SIBLINGS"), line
+        assert answer.startswith(b"-CONFLICT k has 2 siblings; list them with KV.SIBLINGS"), line
     assert gateway.ask(session, "EXISTS k") == b":1\r\n"
     assert gateway.ask(session, "TYPE k") == b"+string\r\n"
     assert gateway.ask(session, "TTL k") == b":-1\r\n"
@@ -152,7 +152,7 @@ def test_an_operation_has_the_time_that_those_before_it_have_left(
     gateway.settle_all()
     answers = gateway.answers(session).splitlines()
     assert (answers[:2], answers[3:]) == ([b"$-1", b"+OK"], [b"$-1"])
-    assert answers[2].startswith(b"-UNAVAILABLE the requests before this one took all of its time")
+    assert answers[2].startswith(b"-UNAVAILABLE the request timed out in the queue")
 
 
 def test_an_operation_that_finds_no_room_is_answered_in_time_too(
@@ -177,8 +177,8 @@ def test_a_transaction_that_is_refused_writes_nothing(gateway: MemoryGateway) ->
         gateway.say(session, *(word.encode() for word in command))
     gateway.settle_all()
     answers = gateway.answers(session).splitlines()
-    assert answers[1].startswith(b"-ERR SET was not carried out")
-    assert answers[3].startswith(b"-ERR EXEC is refused")
+    assert answers[1].startswith(b"-ERR SET was not executed")
+    assert answers[3].startswith(b"-ERR EXEC is not supported")
     assert answers[4:] == [b"$-1"]
 
 
@@ -192,10 +192,10 @@ def test_a_client_that_hears_of_the_refusal_of_its_transaction_goes_on_without_o
     monkeypatch.setattr("kvctl.cluster.gateway.session.MULTI_ALONE_S", 0.0)
     assert gateway.answers(session) == b""
     session.parser = RespParser()
-    assert gateway.answers(session).startswith(b"-ERR MULTI is refused: a store without a leader")
+    assert gateway.answers(session).startswith(b"-ERR MULTI is not supported: a leaderless store")
     assert gateway.ask(session, "SET a 1") == b"+OK\r\n"
     assert gateway.ask(session, "GET a") == b"$1\r\n1\r\n"
-    assert gateway.ask(session, "EXEC").startswith(b"-ERR EXEC is refused")
+    assert gateway.ask(session, "EXEC").startswith(b"-ERR EXEC is not supported")
 
 
 def test_a_transaction_that_waits_for_room_is_not_taken_for_a_lone_multi(
@@ -208,7 +208,7 @@ def test_a_transaction_that_waits_for_room_is_not_taken_for_a_lone_multi(
     assert gateway.ask(session, "MULTI") == b""
     session.commands = None  # more may wait in the socket
     assert gateway.answers(session) == b""
-    assert b"-ERR SET was not carried out" in gateway.ask(session, "SET a 1")
+    assert b"-ERR SET was not executed" in gateway.ask(session, "SET a 1")
 
 
 def test_a_connection_that_ends_amid_a_transaction_has_all_its_answers(
@@ -218,7 +218,7 @@ def test_a_connection_that_ends_amid_a_transaction_has_all_its_answers(
     session = gateway.session()
     assert list(session.parser.read(b"*3\r\n$3\r\nSET\r\n")) == []
     session.ends = True
-    assert gateway.ask(session, "MULTI").startswith(b"-ERR MULTI is refused")
+    assert gateway.ask(session, "MULTI").startswith(b"-ERR MULTI is not supported")
 
 
 def test_what_a_leaderless_store_cannot_promise_is_refused_with_the_reason(
@@ -229,26 +229,26 @@ def test_what_a_leaderless_store_cannot_promise_is_refused_with_the_reason(
     assert REFUSED.keys().isdisjoint(COMMANDS)
     for name in REFUSED:
         answer = gateway.ask(session, name.lower() + b" k 1")
-        assert answer.startswith(b"-ERR " + name + b" is refused: "), name
+        assert answer.startswith(b"-ERR " + name + b" is not supported: "), name
 
 
 @pytest.mark.parametrize(
     ("line", "answer"),
     [
-        ("SET k v NX", b"-ERR SET NX is refused: a store without a leader cannot"),
-        ("SET k v EX 5", b"-ERR SET with a time is refused: no key expires"),
+        ("SET k v NX", b"-ERR SET NX is not supported: a leaderless store cannot"),
+        ("SET k v EX 5", b"-ERR SET with a TTL is not supported: keys never expire"),
         ("set k", b"-ERR wrong number of arguments for 'set' command"),
         ("MSET a 1 b", b"-ERR wrong number of arguments"),
         ("NOSUCH", b"-ERR unknown command 'NOSUCH'"),
-        ("HEXISTS h f", b"-ERR HEXISTS is refused: values are strings here"),
+        ("HEXISTS h f", b"-ERR HEXISTS is not supported: values are plain strings"),
         ("UNLINK k", b":0"),
         ("PTTL k", b":-2"),
         ("SELECT 0", b"+OK"),
-        ("SELECT 1", b"-ERR there is one database"),
+        ("SELECT 1", b"-ERR only database 0"),
         ("HELLO 4", b"-NOPROTO"),
         ("HELLO 3", b"%7"),
         ("CONFIG GET save", b"*2\r\n$4\r\nsave\r\n$0"),
-        ("CONFIG SET save x", b"-ERR CONFIG GET reads"),
+        ("CONFIG SET save x", b"-ERR CONFIG supports only GET"),
         ("COMMAND COUNT", b":%d" % len(COMMANDS)),
         ("COMMAND INFO get nosuch", b"*2\r\n*10\r\n$3\r\nget\r\n:2\r\n"),
         ("CLIENT SETNAME me", b"+OK"),
@@ -258,7 +258,7 @@ def test_what_a_leaderless_store_cannot_promise_is_refused_with_the_reason(
         ("CLIENT LIST TYPE replica", b"$0"),
         ("KV.QUORUM", b"*6\r\n$1\r\nn\r\n:3"),
         ("KV.QUORUM 1 3", b"+OK"),
-        ("KV.QUORUM 1 4", b"-ERR KV.QUORUM takes R and W, from 1 to 3"),
+        ("KV.QUORUM 1 4", b"-ERR KV.QUORUM requires R and W, each from 1 to 3"),
         ("AUTH secret", b"-ERR AUTH <password> called without any password configured for the "),
         ("AUTH default secret", b"+OK"),
         ("HELLO 3 AUTH default secret", b"%7"),
@@ -269,7 +269,7 @@ def test_what_a_leaderless_store_cannot_promise_is_refused_with_the_reason(
         ("SCAN 5000", b"-ERR invalid cursor"),
         ("SCAN 0 COUNT", b"-ERR syntax error"),
         pytest.param("SCAN " + "1" * 5000, b"-ERR invalid cursor", id="a long cursor"),
-        pytest.param("KV.QUORUM 1 " + "1" * 5000, b"-ERR KV.QUORUM takes", id="a long W"),
+        pytest.param("KV.QUORUM 1 " + "1" * 5000, b"-ERR KV.QUORUM requires", id="a long W"),
     ],
 )
 def test_a_command_and_how_its_answer_begins(

@@ -69,16 +69,16 @@ def test_quotes_and_escapes_are_read_as_redis_reads_them() -> None:
 @pytest.mark.parametrize(
     ("stream", "reason"),
     [
-        (b"POST / HTTP/1.1\r\n", "not a web server"),
-        (b"Host: localhost:6379\r\n", "not a web server"),
-        (b"*%d\r\n" % (ARGUMENTS_MAX + 1), "cannot have 65537 arguments"),
-        (b"*1\r\n$%d\r\n" % (ARGUMENT_BYTES_MAX + 1), "cannot have 16777217 bytes"),
+        (b"POST / HTTP/1.1\r\n", "an HTTP request"),
+        (b"Host: localhost:6379\r\n", "an HTTP request"),
+        (b"*%d\r\n" % (ARGUMENTS_MAX + 1), "too many arguments .65537"),
+        (b"*1\r\n$%d\r\n" % (ARGUMENT_BYTES_MAX + 1), "too large .16777217 bytes"),
         (b'SET a "b\r\n', "unbalanced quotes"),
         (b"SET a 'b'c\r\n", "unbalanced quotes"),
         (b"*1\r\n+OK\r\n", "expected"),
-        (b"*1\r\n$2\r\nabc\r\n", "longer than its length says"),
+        (b"*1\r\n$2\r\nabc\r\n", "longer than its declared length"),
         (b"*99999999999999", "not a number"),
-        (b"x" * (LINE_BYTES_MAX + 1), "without an end"),
+        (b"x" * (LINE_BYTES_MAX + 1), "command is too long"),
     ],
 )
 def test_a_frame_that_breaks_the_rules_is_refused_with_a_reason(stream: bytes, reason: str) -> None:

@@ -62,16 +62,16 @@ def test_a_correct_store_gives_operations_and_no_errors(
 @pytest.mark.parametrize(
     ("workload", "alter", "complaint"),
     [
-        ("get", lambda before, key, content: before.setdefault(b"", content), "did not write"),
-        ("get", lambda before, key, content: b"", "reads as value 0, but 1 was acknowledged"),
+        ("get", lambda before, key, content: before.setdefault(b"", content), "never wrote"),
+        ("get", lambda before, key, content: b"", "returned version 0 after version 1 was"),
         ("mixed", lambda before, key, content: before.setdefault(key, content), "was acknowledged"),
-        ("get", lambda before, key, content: content[:-3], "cannot be decoded"),
+        ("get", lambda before, key, content: content[:-3], "cannot decode the value"),
         (
             "get",
             lambda before, key, content: (
                 content[:-3] if key in before else before.setdefault(key, content)
             ),
-            "cannot be decoded",
+            "cannot decode the value",
         ),
     ],
     ids=["of-another-key", "lost", "stale", "damaged", "damaged-after-a-good-one"],

@@ -140,7 +140,7 @@ def test_what_looks_like_a_broken_promise_may_be_none(guarantee: Guarantee, stor
 
 def test_a_refused_write_that_is_read_is_named_as_refused() -> None:
     verdict = check(told(*one_by_one("0 fail write a | 1 read a")), "register")
-    assert "was refused, and a was read" in verdict.why
+    assert "read a although the write of a by process 0 was rejected" in verdict.why
 
 
 def test_a_read_during_a_write_may_miss_it() -> None:

@@ -48,22 +48,22 @@ def test_an_operation_has_both_its_ends_and_one_without_an_end_may_come_at_any_t
 @pytest.mark.parametrize(
     ("content", "problem"),
     [
-        ("{", "Line 1 is not a line of a history: Input data was truncated."),
-        (line(type="begin"), "Line 1 is not a line of a history: Invalid enum value 'begin'"),
-        ('{"index":0}', "Line 1 is not a line of a history: Object missing required field"),
-        (line() + line(1), "Line 2 lets process 0 begin a read while its read of line 1 is under"),
-        (line(type="ok"), "Line 1 ends a read that process 0 never began."),
-        (line() + line(1, type="ok", f="write"), "Line 2 ends write of k, but process 0 began"),
-        (line() + line(0, process="1"), "Line 2 has index 0 after 0; they must grow."),
+        ("{", "line 1 is not a valid history entry: Input data was truncated"),
+        (line(type="begin"), "line 1 is not a valid history entry: Invalid enum value 'begin'"),
+        ('{"index":0}', "line 1 is not a valid history entry: Object missing required field"),
+        (line() + line(1), "line 2 invokes read while process 0 still has its read from line 1"),
+        (line(type="ok"), "line 1 completes an operation (read) that process 0 never invoked"),
+        (line() + line(1, type="ok", f="write"), "line 2 completes write on key k, but process 0"),
+        (line() + line(0, process="1"), "line 2 has index 0 after index 0, but indexes must"),
         pytest.param(
             line().replace("null", "[" * 1_000_000 + "]" * 1_000_000),
-            "Line 1 is not a line of a history: ",
+            "line 1 is not a valid history entry: ",
             marks=pytest.mark.slow,
             id="nested too deeply",
         ),
         (
             line(process='"nemesis"').replace("null", '{"id":1,"hits":"x"}'),
-            "Line 1 describes a fault in an unknown form: Expected `int`, got `str`",
+            "line 1 has an invalid fault description: Expected `int`, got `str`",
         ),
     ],
 )
@@ -78,9 +78,9 @@ def test_a_file_whose_writer_was_killed_is_a_history_up_to_there() -> None:
     for end in range(len(line()) + 1, len(whole) - 2):
         assert len(lines_from_json(whole[:end])) == 1
     assert len(lines_from_json(whole[:-1])) == 2
-    with pytest.raises(HistoryError, match="Line 1 is not a line"):
+    with pytest.raises(HistoryError, match="line 1 is not a valid"):
         lines_from_json(b"?\n" + whole[:-5])
-    with pytest.raises(HistoryError, match="Line 2 is not a line"):
+    with pytest.raises(HistoryError, match="line 2 is not a valid"):
         lines_from_json(whole[:-5] + b"\n")
 
 
@@ -115,7 +115,7 @@ def test_every_bad_line_is_told_and_the_message_names_the_first_ten() -> None:
     with pytest.raises(HistoryError) as raised:
         lines_from_json(b"?\n" * 25)
     assert len(raised.value.problems) == 25
-    assert raised.value.message.endswith("And 15 more.")
+    assert raised.value.message.endswith("and 15 more")
 
 
 REGISTER_WITH_CAS = """
@@ -213,7 +213,7 @@ def test_lines_made_in_python_may_have_plain_strings_for_their_types() -> None:
     [operation] = History(lines).operations
     assert operation.outcome is Outcome.OK
     odd: Any = "done"
-    with pytest.raises(HistoryError, match="Line 2 has the type 'done'; there are"):
+    with pytest.raises(HistoryError, match="line 2 has unknown type 'done'"):
         History([lines[0], msgspec.structs.replace(lines[1], type=odd)])
 
 
@@ -257,9 +257,9 @@ BEGUN = "{:process 0, :type :invoke, :f :txn, :value [[:append 5 1] [:r 6 nil]]}
     ("text", "problem"),
     [
         *((text, None) for text in ("{:a", "{:a}", "[1)", "]", "{:process 0}", '"', "[" * 5000)),
-        (BEGUN + "{:process 0, :type :ok, :f :txn, :value [[:append 5 1]]}", "another transaction"),
-        (BEGUN + "{:process 0, :type :ok, :f :txn, :value [[:r 6]]}", "a vector of steps"),
-        (BEGUN + "{:process 0, :type :ok, :f :txn, :value 7}", "a vector of steps"),
+        (BEGUN + "{:process 0, :type :ok, :f :txn, :value [[:append 5 1]]}", "transaction differs"),
+        (BEGUN + "{:process 0, :type :ok, :f :txn, :value [[:r 6]]}", "transaction steps"),
+        (BEGUN + "{:process 0, :type :ok, :f :txn, :value 7}", "transaction steps"),
     ],
 )
 def test_text_that_is_no_history_in_edn_is_refused_in_a_sentence(

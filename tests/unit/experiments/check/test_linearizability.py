@@ -173,7 +173,7 @@ def test_a_search_that_may_not_look_further_says_so_and_the_verdict_is_unknown()
         is_linearizable(MODELS["set"], history.operations, Budget(10))
     verdict = check(history, "set", promised=["linearizability"], states_max=10)
     assert verdict.result is Result.UNKNOWN
-    assert "budget" in verdict.why
+    assert "state limit" in verdict.why
 
 
 @pytest.mark.slow

@@ -83,13 +83,13 @@ def test_a_picture_begins_at_the_violation_and_not_at_all_that_was_read() -> Non
     shown = ";".join(f"e{number}" for number in range(8))
     history = told(*lines, "1 invoke read -", f"1 ok read [{shown}]")
     verdict = check(history, "set", promised=["recency"])
-    assert "ms, from 0.000 s on" in draw_violation(history, verdict.violations[0])
+    assert "starting 0.000 s into the run" in draw_violation(history, verdict.violations[0])
     late = History(
         msgspec.structs.replace(line, time=line.time + 5_000_000_000 * (line.index >= 16))
         for line in history.lines
     )
     verdict = check(late, "set", promised=["recency"])
-    assert "ms, from 5.000 s on" in draw_violation(late, verdict.violations[0])
+    assert "starting 5.000 s into the run" in draw_violation(late, verdict.violations[0])
 
 
 def test_a_store_that_refused_for_hours_does_not_make_the_page_grow(
@@ -103,14 +103,15 @@ def test_a_store_that_refused_for_hours_does_not_make_the_page_grow(
 
 def test_a_history_without_operations_has_a_page_too() -> None:
     verdict = check(History([]), "register", promised=["recency"])
-    assert "The history has no operation." in html_report(
+    assert "The history contains no operations." in html_report(
         History([]), verdict, title="", commands=()
     )
 
 
 def test_the_text_counts_only_violations_of_what_was_promised() -> None:
     history = told(*one_by_one("0 write a | 0 read - | 0 read - | 0 read - | 0 read -"))
-    assert list(summary_lines(check(history, "register", promised="recency")))[-1] == "and 1 more."
+    lines = list(summary_lines(check(history, "register", promised="recency")))
+    assert lines[-1] == "violations not shown: 1"
 
 
 def test_the_text_begins_with_the_verdict_and_says_how_many_violations_there_are(
@@ -120,4 +121,4 @@ def test_the_text_begins_with_the_verdict_and_says_how_many_violations_there_are
     lines = list(summary_lines(verdict))
     assert lines[0] == f"invalid: {verdict.why}"
     assert lines[1].startswith("operations: ")
-    assert lines[2].startswith("also linearizability: no order of these fits one copy")
+    assert lines[3].startswith("another linearizability violation: these operations cannot")

@@ -32,8 +32,8 @@ def test_transactions_that_see_each_other_have_no_order(seen: str, result: Resul
     assert verdict.result is result
     if result is Result.INVALID:
         assert verdict.why == (
-            "serializability: no order fits these: (append x 1, read y [1]) before "
-            "(append x 2, append y 1) before the first again."
+            "serializability was violated: these transactions form a dependency cycle: "
+            "(append x 1, read y [1]) -> (append x 2, append y 1)."
         )
 
 
@@ -89,7 +89,7 @@ def test_reads_that_no_order_explains(transactions: tuple[str, ...]) -> None:
 )
 def test_without_lists_of_distinct_elements_no_order_is_known(workload: str, steps: str) -> None:
     verdict = check(one_after_another(f"ok {steps}"), workload, promised="serializability")
-    assert verdict.why.startswith("serializability is undecided")
+    assert verdict.why.startswith("The serializability check is inconclusive")
 
 
 Transaction = list[list[Any]]

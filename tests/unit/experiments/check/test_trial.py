@@ -82,7 +82,7 @@ def test_siblings_are_merged_without_losing_a_part(workload: str) -> None:
 
 def test_a_run_in_which_no_client_got_its_turn_is_unknown() -> None:
     _, verdict = tried(MemoryTarget(), "register", rate_hz=1e-6, seconds=0.05)
-    assert (verdict.result, verdict.why) == (Result.UNKNOWN, "The history has no operation.")
+    assert (verdict.result, verdict.why) == (Result.UNKNOWN, "The history contains no operations.")
 
 
 @pytest.mark.slow
@@ -135,7 +135,7 @@ def test_the_watch_counts_violations_while_the_run_goes_on() -> None:
 
     load(target, recorder, on_look)
     assert phases[0] == "running"
-    assert phases[-2:] == ["settling", "reading"]
+    assert phases[-2:] == ["converging", "final reads"]
     assert seen == sorted(seen)
     assert seen[-1] > 0
 
@@ -146,7 +146,7 @@ def test_a_load_that_ends_early_is_followed_by_the_last_reads_and_a_missing_faul
     load(MemoryTarget(), recorder, faults=(FaultKind.KILL,))
     assert any(line.final for line in recorder.lines)
     verdict = check(History(recorder.lines), "register", promised=["durability"])
-    why = "A fault hit nothing: kill; the load was over before it could begin."
+    why = "The kill fault had no effect: the workload ended before the fault was injected."
     assert (verdict.result, verdict.why) == (Result.UNKNOWN, why)
 
 
@@ -157,9 +157,13 @@ def test_a_load_that_ends_early_is_followed_by_the_last_reads_and_a_missing_faul
         (
             WaitTimeoutError("a and b differ."),
             Result.INVALID,
-            "after the last fault, a and b differ.",
+            "after the last fault (a and b differ).",
         ),
-        (UnavailableError("it is gone."), Result.UNKNOWN, "convergence is undecided: it is gone."),
+        (
+            UnavailableError("it is gone."),
+            Result.UNKNOWN,
+            "convergence check is inconclusive: it is gone.",
+        ),
     ],
 )
 def test_a_store_that_somebody_else_ended_proves_nothing_about_its_replicas(

@@ -24,7 +24,7 @@ def with_fault(hits: int) -> History:
 
 def test_a_history_that_shows_the_promise_is_valid() -> None:
     verdict = check(told(*GOOD), "register", promised=["recency"])
-    assert (verdict.result, verdict.why) == (Result.VALID, "All promises held: recency.")
+    assert (verdict.result, verdict.why) == (Result.VALID, "All required guarantees held: recency.")
     assert verdict.operations == {"ok": 2, "fail": 0, "info": 0}
 
 
@@ -34,12 +34,12 @@ def test_a_history_that_shows_the_promise_is_valid() -> None:
         ("0 info write a", "recency", "No operation was acknowledged."),
         ("0 fail write a", "recency", "No operation was acknowledged."),
         ("0 fail write a | 1 read - final", None, "No operation was acknowledged."),
-        ("0 write a", "recency", "Nothing in the history shows recency."),
-        ("0 write a", None, "Nothing in the history shows linearizability."),
+        ("0 write a", "recency", "The history contains no operations that test recency."),
+        ("0 write a", None, "The history contains no operations that test linearizability."),
         (
             "0 read - | 0 fail write a | 1 read - final",
             "durability",
-            "Nothing in the history shows durability.",
+            "The history contains no operations that test durability.",
         ),
     ],
 )
@@ -48,7 +48,7 @@ def test_a_history_that_shows_nothing_is_unknown(
 ) -> None:
     verdict = check(told(*one_by_one(story)), "register", promised=promised)
     assert (verdict.result, verdict.why) == (Result.UNKNOWN, why)
-    assert check(History([]), "register").why == "The history has no operation."
+    assert check(History([]), "register").why == "The history contains no operations."
 
 
 def test_a_swap_says_what_it_found_and_so_shows_an_order() -> None:
@@ -59,7 +59,7 @@ def test_a_swap_says_what_it_found_and_so_shows_an_order() -> None:
 def test_a_fault_that_hit_nothing_leaves_the_run_unknown() -> None:
     missed = check(with_fault(0), "register", promised=["recency"])
     hit = check(with_fault(3), "register", promised=["recency"])
-    assert (missed.result, missed.why) == (Result.UNKNOWN, "A fault hit nothing: partition.")
+    assert (missed.result, missed.why) == (Result.UNKNOWN, "The partition fault had no effect.")
     assert hit.result is Result.VALID
     assert hit.to_json()["faults"] == [{"kind": "partition", "hits": 3}]
 
@@ -71,7 +71,7 @@ def test_what_is_not_promised_is_told_and_does_not_count() -> None:
     assert verdict.violations == ()
     recency = next(one for one in verdict.to_json()["guarantees"] if one["name"] == "recency")
     assert (recency["promised"], recency["result"]) == (False, "invalid")
-    assert "read a after process 0 write b (ok)" in recency["example"]
+    assert "read a after the write of b by process 0" in recency["example"]
 
 
 @pytest.mark.parametrize(
@@ -85,12 +85,24 @@ def test_an_unknown_name_is_refused(workload: str, promised: list[str]) -> None:
 @pytest.mark.parametrize(
     ("workload", "lines", "why"),
     [
-        ("register", ["0 invoke add a"], "register has no add, only read, write, delete, cas."),
-        ("register", ["0 invoke cas a"], "register has no cas of a."),
-        ("set", ["0 invoke read -", "0 ok read a"], "set has no read of a."),
-        ("set", ["0 invoke remove a"], "set has no remove, only read, add."),
-        ("append", ["0 invoke read -", "0 ok read a"], "append has no read of a."),
-        ("counter", ["0 invoke add a"], "counter has no add of a."),
+        (
+            "register",
+            ["0 invoke add a"],
+            "the register workload supports only read, write, delete, cas, not add",
+        ),
+        ("register", ["0 invoke cas a"], "a is not a valid cas value in the register workload"),
+        (
+            "set",
+            ["0 invoke read -", "0 ok read a"],
+            "a is not a valid read value in the set workload",
+        ),
+        ("set", ["0 invoke remove a"], "the set workload supports only read, add, not remove"),
+        (
+            "append",
+            ["0 invoke read -", "0 ok read a"],
+            "a is not a valid read value in the append workload",
+        ),
+        ("counter", ["0 invoke add a"], "a is not a valid add value in the counter workload"),
     ],
 )
 def test_operations_of_another_workload_are_refused_and_not_judged(
@@ -98,7 +110,7 @@ def test_operations_of_another_workload_are_refused_and_not_judged(
 ) -> None:
     with pytest.raises(HistoryError) as raised:
         check(told(*lines), workload, promised=["linearizability"])
-    assert raised.value.message == f"The operation that began at index 0 does not fit: {why}"
+    assert raised.value.message == f"invalid operation at index 0: {why}"
 
 
 def test_without_a_promise_all_counts_that_the_history_can_show() -> None:
@@ -108,7 +120,7 @@ def test_without_a_promise_all_counts_that_the_history_can_show() -> None:
     assert {"linearizability", "recency"} <= verdict.promised
     assert "durability" not in verdict.promised
     again = check(told(*GOOD, *GOOD), "register")
-    assert again.why == "All promises held: linearizability."
+    assert again.why == "All required guarantees held: linearizability."
 
 
 @pytest.mark.parametrize(("workload", "write"), [("register", "write"), ("counter", "add")])
@@ -123,4 +135,4 @@ def test_a_key_that_could_not_be_read_in_the_end_may_have_lost_all(
         for line in lines
     )
     verdict = check(history, workload, promised=["durability"])
-    assert verdict.why == "durability is undecided: b could not be read in the end."
+    assert verdict.why == "The durability check is inconclusive: no final read of key b succeeded."

@@ -47,10 +47,10 @@ def test_r_w_and_level_become_consistency_levels(
 @pytest.mark.parametrize(
     ("asked", "copies", "nearest"),
     [
-        (Asked(w=4), 3, "THREE: -w 3"),
-        (Asked(r=2), 1, "ONE: -r 1"),
-        (Asked(w=4), 9, "QUORUM: -w 5"),
-        (Asked(w=6), 9, "ALL: -w 9"),
+        (Asked(w=4), 3, "-w 3 for the nearest level, THREE"),
+        (Asked(r=2), 1, "-r 1 for the nearest level, ONE"),
+        (Asked(w=4), 9, "-w 5 for the nearest level, QUORUM"),
+        (Asked(w=6), 9, "-w 9 for the nearest level, ALL"),
     ],
 )
 def test_what_no_level_can_say_is_refused_with_the_nearest(
@@ -106,11 +106,11 @@ def test_a_failed_write_says_whether_it_may_have_been_stored(
 @pytest.mark.parametrize(
     ("error", "told"),
     [
-        (OperationTimedOut(), "no server answered in time."),
-        (Unavailable("", 4, 2, 1), "2 replicas are needed, and 1 are up."),
-        (NoHostAvailable("", {}), "no server answers."),
-        (NoHostAvailable("", {A: LOST}), "one server does not answer: closed."),
-        (Unauthorized('code=2100 message="You may not"'), "You may not."),
+        (OperationTimedOut(), "timed out waiting for a server to respond"),
+        (Unavailable("", 4, 2, 1), "not enough replicas are up (2 required, 1 alive)"),
+        (NoHostAvailable("", {}), "no server is reachable"),
+        (NoHostAvailable("", {A: LOST}), "one server is unavailable: closed"),
+        (Unauthorized('code=2100 message="You may not"'), "You may not"),
     ],
 )
 def test_a_failed_read_is_never_in_doubt_and_told_in_a_sentence(
@@ -168,12 +168,12 @@ def test_a_file_that_others_read_or_that_is_malformed_is_refused_without_its_sec
 def test_tls_is_set_where_cqlsh_has_it(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert tls() is None
     keep(home / "cqlshrc", "[connection]\nssl = true\n")
-    with pytest.raises(InvalidRequestError, match="needs the certificate"):
+    with pytest.raises(InvalidRequestError, match="requires a CA certificate"):
         tls()
     keep(home / "cqlshrc", "[connection]\nssl = true\n[ssl]\nvalidate = false\n")
     context = tls()
     assert context is not None
     assert context.verify_mode is ssl.CERT_NONE
     monkeypatch.setenv("SSL_CERTFILE", str(home / "missing.pem"))
-    with pytest.raises(InvalidRequestError, match="cannot be read"):
+    with pytest.raises(InvalidRequestError, match="cannot load a TLS certificate"):
         tls()

@@ -39,8 +39,8 @@ def test_keys_that_are_missing_or_have_another_value_are_told_from_those_as_sent
 @pytest.mark.parametrize(
     ("dies_at", "code", "told"),
     [
-        (10, 5, "no write is acknowledged any more."),
-        (1000, 1, "read back: 0 keys are there as sent; 1000 could not be read."),
+        (10, 5, "stopped acknowledging writes"),
+        (1000, 1, "verified 0 keys in the target store; 1,000 could not be read back"),
     ],
 )
 def test_a_store_that_dies_is_not_asked_for_every_other_record(

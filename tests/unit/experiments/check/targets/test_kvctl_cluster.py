@@ -23,7 +23,7 @@ def test_a_node_that_somebody_stopped_is_not_started_and_leaves_the_run_undecide
     nodes = (NodeSpec("n1"), NodeSpec("n2"))
     directory.save(ClusterConfig(nodes, quorum=QuorumConfig(2, 1, 1), cluster_id="1" * 32))
     cluster = Cluster(name="shop", home=tmp_path)
-    with pytest.raises(UndecidedError, match="somebody stopped n1, n2") as refused:
+    with pytest.raises(UndecidedError, match="n1, n2 are stopped") as refused:
         KvctlCluster(cluster).settle(timeout_s=1.0)
     assert "kvctl start n1 n2" in (refused.value.hint or "")
     assert cluster.running_pids() == {}

@@ -56,7 +56,7 @@ def test_a_password_can_come_from_where_the_clients_of_the_store_have_it(
 
 
 def test_a_password_on_a_command_line_is_refused_where_it_need_not_be() -> None:
-    with pytest.raises(InvalidRequestError, match="can be read by others") as caught:
+    with pytest.raises(InvalidRequestError, match="must not contain a password") as caught:
         parse_url("cassandra://fred:secret@a")
     assert "secret" not in caught.value.hint
 
@@ -66,7 +66,7 @@ REFUSED = "redis redis:// etcd://a redis://u:secret@a:x redis://u:secret@ no://:
 
 @pytest.mark.parametrize("text", ["", *REFUSED.split()])
 def test_a_refused_url_is_told_without_its_password(text: str) -> None:
-    with pytest.raises(InvalidRequestError, match="names no store") as caught:
+    with pytest.raises(InvalidRequestError, match="invalid store URL") as caught:
         parse_url(text)
     assert "secret" not in caught.value.message
 
