@@ -48,7 +48,7 @@ def test_once_members_have_changed_a_new_disk_serves_nothing_before_it_knows_the
     cluster.run_for(10)
     refused = cluster.put("n2", "k", "v", w=1)
     assert failure_of(refused) == FailureKind.UNAVAILABLE
-    assert "who owns what" in refused.message
+    assert "learn the current topology" in refused.message
     assert isinstance(cluster.put("n1", "k", "v"), Failed), "nobody counts on n2 either"
     cluster.start("n3")
     assert cluster.run_until(lambda: cluster.node("n2").knows_ring, 10)

@@ -84,8 +84,8 @@ def test_a_center_goes_on_by_itself_and_the_other_learns_of_it_later(mode: str) 
 @pytest.mark.parametrize(
     ("level", "said"),
     [
-        (Level.EACH, "0 of 3 replicas in the data center b acknowledged, a majority"),
-        (Level.QUORUM, "3 of W=4 replicas acknowledged"),
+        (Level.EACH, "0 of 3 replicas in data center b acknowledged, majority required"),
+        (Level.QUORUM, "3 of W=4 required replicas acknowledged"),
     ],
 )
 def test_a_put_in_doubt_says_where_acknowledgements_lack(
@@ -94,7 +94,7 @@ def test_a_put_in_doubt_says_where_acknowledgements_lack(
     cluster.isolate(A)  # and nobody has noticed it yet
     reply = cluster.put("n1", "k", "v", w=level)
     assert failure_of(reply) == FailureKind.INDETERMINATE
-    assert reply.message.startswith(said)
+    assert reply.message.startswith(f"write quorum not met: {said}")
 
 
 def test_a_local_read_asks_nobody_far_away(cluster: VirtualCluster) -> None:

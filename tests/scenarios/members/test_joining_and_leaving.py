@@ -118,7 +118,7 @@ def test_a_joiner_that_dies_is_given_up_and_writes_go_on() -> None:
     assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.STABLE, 25)
     assert newest(cluster, "n1").by_name.keys() == {"n1"}
     told = [fields["why"] for _, kind, fields in cluster.events if kind == "change_taken_back"]
-    assert told == ["writes fail without n2, silent for 15 s"]
+    assert told == ["writes cannot reach their quorum without n2 (no response for 15 s)"]
     cluster.run_for(0.1)
     assert isinstance(cluster.put("n1", "k", "v"), PutDone)
 
@@ -170,7 +170,7 @@ def test_new_disks_that_nobody_can_vote_in_are_admitted_or_given_up_by_a_person(
     for name in ("n1", "n2"):
         wipe(cluster, name)
     cluster.run_for(15)
-    with pytest.raises(UnavailableError, match="no vote yet"):
+    with pytest.raises(UnavailableError, match="cannot vote"):
         cluster.change_members("n3", remove=("n1",))
     for name in lost:
         cluster.kill(name)

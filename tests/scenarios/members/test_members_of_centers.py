@@ -83,8 +83,8 @@ def test_the_side_without_a_majority_of_all_members_says_who_decides(
     cluster.send("n4", ClientAdmin(7, CHANGE.name, wanted))
     refused = cluster.answer(7)
     assert isinstance(refused, Failed), refused
-    assert "a majority of all 6 members decides" in refused.message
-    assert "of two halves, the one with n1" in refused.hint
+    assert "require a majority of the 6 nodes" in refused.message
+    assert "the side that includes n1" in refused.hint
 
 
 @pytest.mark.parametrize("level", [Level.EACH, Level.QUORUM])

@@ -203,7 +203,7 @@ def test_a_comparison_survives_lost_messages_and_ends_when_the_peer_dies():
     cluster.run_for(0.5)
     cluster.kill("n2")
     row = finished_row(cluster, "n1", session)
-    assert row["state"] == "interrupted" and row["reason"] == "n2 cannot be reached"
+    assert row["state"] == "interrupted" and row["reason"] == "n2 is unreachable"
     row = compare(cluster, "n1", "n2")
     assert row["state"] == "interrupted" and row["last_success_ms"] is not None
 

@@ -84,7 +84,8 @@ def test_a_missing_key_of_a_rebuilding_node_is_never_read_as_not_found(cluster, 
     cluster.run_for(5)
     reply = cluster.get(via, "nothing")
     assert failure_of(reply) == FailureKind.UNAVAILABLE
-    assert "fewer than R=2 replicas can vouch for the key; n2 cannot" in reply.message
+    assert "fewer than R=2 replicas have authoritative data" in reply.message
+    assert "(rebuilding or corrupt: n2)" in reply.message
     assert failure_of(cluster.scan(via)) == FailureKind.UNAVAILABLE
 
 

@@ -71,7 +71,7 @@ def test_a_person_descends_along_what_differs_to_the_key(cluster):
 def test_a_question_that_makes_no_sense_is_refused_with_a_sentence(cluster, command, arguments):
     reply = ask(cluster, "n1", command, **arguments)
     assert failure_of(reply) == FailureKind.INVALID
-    assert reply.message.endswith(".")
+    assert " " in reply.message and not reply.message.endswith(".")
 
 
 def test_parents_that_the_pair_does_not_share_have_no_children(cluster):

@@ -227,7 +227,7 @@ def test_an_old_disk_serves_nothing_before_somebody_could_tell():
     cluster.run_for(10)
     for answer in (cluster.get("n2", "k", r=1), cluster.put("n2", "k", "new", w=1)):
         assert failure_of(answer) == FailureKind.UNAVAILABLE
-        assert "old disk" in answer.message
+        assert "stale disk" in answer.message
     cluster.heal()
     settle(cluster)
     assert everywhere(cluster, "k") == [None] * 3

@@ -54,7 +54,8 @@ def test_siblings_of_a_cut_are_told_by_who_could_not_reach_whom() -> None:
     cluster.put("n1", key, "here")
     cluster.put("n3", key, "there")
     _, second = told(writes_in(about(cluster, key)))
-    assert "siblings, since n3 could not reach n1 and n2 at that time." in sentence_of(second)
+    assert "kept as siblings" in sentence_of(second)
+    assert "n3 could not reach n1 or n2" in sentence_of(second)
 
 
 def test_a_stand_in_tells_that_it_could_not_ask_the_owners_that_knew() -> None:
@@ -65,7 +66,7 @@ def test_a_stand_in_tells_that_it_could_not_ask_the_owners_that_knew() -> None:
     cluster.put("n2", key, "one")
     cluster.put("n4", key, "two")
     _, second = told(writes_in(about(cluster, key)))
-    reason = "since n4 stood in for n3, and could not ask enough owners at that time"
+    reason = "n4 could not read from enough primary replicas"
     assert reason in sentence_of(second)
 
 
@@ -102,5 +103,5 @@ def test_a_write_whose_fate_its_client_does_not_know_is_part_of_the_story() -> N
     assert failure_of(cluster.put("n1", "k", "two", w=2)) == FailureKind.INDETERMINATE
     first, second = told(writes_in(about(cluster, "k")))
     assert second.replaced == (first.write.dot,)
-    assert "does not know whether it counts" in sentence_of(second)
-    assert "does not know" not in sentence_of(first)
+    assert "outcome is unknown" in sentence_of(second)
+    assert "outcome is unknown" not in sentence_of(first)

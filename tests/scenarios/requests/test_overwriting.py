@@ -201,4 +201,4 @@ def test_an_overwrite_that_waits_for_witnesses_does_not_complain_of_acknowledgem
     cluster.cut.update({("n3", "n1"), ("n3", "n2")})
     reply = cluster.put("n1", "k", "new")
     assert failure_of(reply) == FailureKind.INDETERMINATE
-    assert reply.message.startswith("2 of R=3 replicas could say what the value replaces")
+    assert "2 of R=3 required replicas reported their versions" in reply.message

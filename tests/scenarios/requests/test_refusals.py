@@ -26,20 +26,20 @@ def request_for(cluster, what, **fields):
 @pytest.mark.parametrize(
     ("what", "fields", "kind", "told"),
     [
-        ("put", {"key": b""}, INVALID, "the key is empty"),
-        ("put", {"key": b"k" * 1025}, TOO_LARGE, "the key has 1025 bytes"),
+        ("put", {"key": b""}, INVALID, "the key must not be empty"),
+        ("put", {"key": b"k" * 1025}, TOO_LARGE, "the key is too large: 1025 bytes"),
         ("put", {"value": bytes(2**20 + 1)}, TOO_LARGE, "the limit is 1048576"),
-        ("put", {"kind": 99}, INVALID, "99 is no kind of put"),
-        ("put", {"mode": 99}, INVALID, "99 is no quorum mode"),
+        ("put", {"kind": 99}, INVALID, "unknown put kind 99"),
+        ("put", {"mode": 99}, INVALID, "unknown quorum mode 99"),
         ("put", {"w": 4}, INVALID, "W must be between 1 and N=3"),
-        ("get", {"key": b""}, INVALID, "the key is empty"),
-        ("get", {"mode": 99}, INVALID, "99 is no quorum mode"),
-        ("get", {"repair": 99}, INVALID, "99 is no repair mode"),
+        ("get", {"key": b""}, INVALID, "the key must not be empty"),
+        ("get", {"mode": 99}, INVALID, "unknown quorum mode 99"),
+        ("get", {"repair": 99}, INVALID, "unknown read repair mode 99"),
         ("get", {"r": 4}, INVALID, "R must be between 1 and N=3"),
         ("get", {"deadline_ms": 1}, UNAVAILABLE, "after its deadline"),
         ("scan", {"r": 4}, INVALID, "R must be between 1 and N=3"),
         ("scan", {"deadline_ms": 1}, UNAVAILABLE, "after its deadline"),
-        ("scan", {"partition": 2**20}, INVALID, "partition"),
+        ("scan", {"partition": 2**20}, INVALID, "unknown token range"),
     ],
 )
 def test_a_request_that_is_not_sound_is_refused_with_its_reason(cluster, what, fields, kind, told):

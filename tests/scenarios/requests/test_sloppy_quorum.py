@@ -215,9 +215,10 @@ def test_a_read_in_vain_tells_a_stand_in_without_the_key_from_a_silent_replica()
     cluster.run_for(8)
     reply = cluster.get("n1", key)
     assert failure_of(reply) == FailureKind.UNAVAILABLE
-    assert "1 of R=2 replicas can answer" in reply.message  # n1, whether or not it was waited for
-    assert "n4 stands in for n" in reply.message
-    assert "that it has no copy does not mean that the key is missing" in reply.message
+    # n1 counts whether or not the coordinator waited for it.
+    assert "1 of R=2 required replicas available" in reply.message
+    assert "fallback node n4 (for n" in reply.message
+    assert "does not prove that the key is absent" in reply.message
 
 
 def test_a_refusal_names_every_owner_that_is_away_and_who_stands_in():
@@ -227,10 +228,11 @@ def test_a_refusal_names_every_owner_that_is_away_and_who_stands_in():
     cluster.run_for(8)
     for reply in (cluster.put("n4", key, "v"), cluster.get("n4", key)):
         assert failure_of(reply) == FailureKind.UNAVAILABLE
-        said, _, rest = reply.message.partition(" (not ")
-        away, _, rest = rest.partition(") ")
-        assert said == "0 of 3 replicas" and set(away.split(", ")) == {"n1", "n2", "n3"}
-        assert rest.startswith("and the stand-in n4 can be reached, ")
+        said, _, rest = reply.message.partition(" (unreachable: ")
+        away, _, rest = rest.partition("), ")
+        assert said.endswith(": 0 of 3 replicas and fallback node n4 reachable")
+        assert set(away.split(", ")) == {"n1", "n2", "n3"}
+        assert rest.startswith(("W=2 required", "R=2 required"))
 
 
 @pytest.mark.slow

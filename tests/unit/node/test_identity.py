@@ -132,8 +132,8 @@ COPIED = {"cluster_id": "copy", "former_clusters": ("shop",), "disk_doubt": IS_C
     ("other", "whose"),
     [
         ({"name": "n2"}, "the data of n1"),
-        ({"cluster_id": "bank"}, "n1 of another cluster"),
-        (COPIED | {"name": "n2"}, "n1 of another cluster"),
+        ({"cluster_id": "bank"}, "n1 from another cluster"),
+        (COPIED | {"name": "n2"}, "n1 from another cluster"),
     ],
 )
 def test_the_disk_of_another_node_is_refused_by_name(

@@ -87,8 +87,8 @@ def stop_at_start(monkeypatch: pytest.MonkeyPatch) -> None:
     ("harm", "code", "words"),
     [
         (lambda home: home.write(b"{"), 2, "is not a valid configuration"),
-        (lambda home: (home.keys / "n1.key").chmod(0o644), 2, "hint: chmod 600"),
-        (lambda home: (home.directory / "nodes").write_text(""), 73, "cannot be created"),
+        (lambda home: (home.keys / "n1.key").chmod(0o644), 2, "hint: run `chmod 600"),
+        (lambda home: (home.directory / "nodes").write_text(""), 73, "cannot create data"),
     ],
     ids=["configuration", "exposed key", "directory"],
 )
@@ -110,7 +110,7 @@ def test_a_node_that_is_not_in_the_configuration_ends_with_2_and_makes_nothing(
     home: Home, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(home.arguments(name="n9")) == 2
-    assert "there is no node 'n9'" in capsys.readouterr().err
+    assert "unknown node 'n9'" in capsys.readouterr().err
     assert not (home.directory / "nodes").exists()
 
 
@@ -161,7 +161,7 @@ def test_a_taken_port_ends_with_75_and_names_port_and_node(
         other.listen()
         code, error = ended(home, capsys)
     assert code == 75
-    assert f"port {port} of n1 is taken" in error
+    assert f"port {port} of n1 is in use" in error
     assert home.exit_record()["kind"] == "port_taken"
 
 
@@ -172,7 +172,7 @@ def test_a_bug_ends_with_70_a_sentence_and_a_traceback(
     assert main(home.arguments()) == 70
     error = capsys.readouterr().err
     assert "Traceback" in error
-    assert "node n1: n1 ended by an internal error: KeyError: 'bug'." in error
+    assert "node n1: n1 exited with an internal error: KeyError: 'bug'" in error
     assert home.exit_record()["code"] == 70
 
 
@@ -248,7 +248,7 @@ def test_a_node_that_ends_for_want_of_room_still_says_why(
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(Path, "write_bytes", full)
-    with pytest.raises(StorageFullError, match="The disk is full"):
+    with pytest.raises(StorageFullError, match="the disk is full"):
         node_process._set_room_aside(home.directory)
     monkeypatch.setattr("builtins.print", full)
     options = node_process._parse(home.arguments())

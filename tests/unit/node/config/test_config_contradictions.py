@@ -14,23 +14,26 @@ IN_CENTERS = "".join(f'[[nodes]]\nname = "{dc}{at}"\ndc = "{dc}"\n' for dc in "a
 @pytest.mark.parametrize(
     ("toml", "words"),
     [
-        ('[[nodes]]\nname = "client"', "the clients' key"),
-        ('[[nodes]]\nname = "../x"', "not a node name"),
-        ('[[nodes]]\nname = "n1"\nzone = "a\\nb"', "the zone of n1"),
+        ('[[nodes]]\nname = "client"', "reserved for the client"),
+        ('[[nodes]]\nname = "../x"', "invalid node name"),
+        ('[[nodes]]\nname = "n1"\nzone = "a\\nb"', "invalid zone"),
         ('[[nodes]]\nname = "n1"\nzone = 3', "`nodes[0].zone`"),
         ('[[nodes]]\nname = "n1"\nhost = "example.invalid"', "the host of n1"),
         ('[[nodes]]\nname = "n1"\nhost = "127.0.0.256"', "the host of n1"),
-        ('[[nodes]]\nname = "n1"\nclient_port = 7000\npeer_port = 7000', "one port twice"),
-        ('[[nodes]]\nname = "n1"\n[[nodes]]\nname = "n1"', "n1 is used twice"),
+        (
+            '[[nodes]]\nname = "n1"\nclient_port = 7000\npeer_port = 7000',
+            "same port more than once",
+        ),
+        ('[[nodes]]\nname = "n1"\n[[nodes]]\nname = "n1"', "duplicate node name 'n1'"),
         ('[[nodes]]\nname = "n1"\ncolour = "red"', "colour"),
         ('[[nodes]\nname = "n1"', "not a valid configuration"),
-        ("[quorum]\nn = 3", "names no nodes."),
-        (f"{IN_CENTERS}[replicas]\na = 3\n", "replicas are asked for in a"),
-        (f"{IN_CENTERS}[replicas]\na = 3\nb = 4\n", "b has 3 nodes"),
-        (f'{IN_CENTERS}[[nodes]]\nname = "x"\n', "some have none"),
-        (f"{IN_CENTERS}[quorum]\nn = 4\n", "N=4 contradicts"),
-        ('[[nodes]]\nname = "x"\ndc = "a"\n', "the only data center"),
-        ('[[nodes]]\nname = "x"\ndc = "A"\n', "not the name of a data center"),
+        ("[quorum]\nn = 3", "does not define any nodes"),
+        (f"{IN_CENTERS}[replicas]\na = 3\n", "those in [replicas] (a)"),
+        (f"{IN_CENTERS}[replicas]\na = 3\nb = 4\n", "number of nodes (3), not 4"),
+        (f'{IN_CENTERS}[[nodes]]\nname = "x"\n', "only some of the nodes"),
+        (f"{IN_CENTERS}[quorum]\nn = 4\n", "N=4 does not match"),
+        ('[[nodes]]\nname = "x"\ndc = "a"\n', "only one data center"),
+        ('[[nodes]]\nname = "x"\ndc = "A"\n', "invalid data center name"),
     ],
 )
 def test_a_file_that_cannot_work_is_refused_by_name(toml: str, words: str) -> None:
@@ -44,7 +47,7 @@ def test_two_nodes_of_one_host_cannot_have_one_port() -> None:
     one = NodeSpec("n1", client_port=7000)
     other = NodeSpec("n2", event_port=7000)
     quorum = QuorumConfig(1, 1, 1)
-    with pytest.raises(ConfigError, match="n1 and n2 are both given port 7000"):
+    with pytest.raises(ConfigError, match="n1 and n2 are both configured to use port 7000"):
         ClusterConfig(nodes=(one, other), quorum=quorum).validate()
     elsewhere = NodeSpec("n2", host="127.0.0.2", event_port=7000)
     ClusterConfig(nodes=(one, elsewhere), quorum=quorum).validate()

@@ -181,7 +181,7 @@ def test_a_malformed_frame_is_refused_with_its_reason(
     with pytest.raises(MalformedFrameError) as caught:
         decode(data)
     assert caught.value.reason == reason
-    assert caught.value.message.endswith(".")
+    assert caught.value.message[0].islower() and not caught.value.message.endswith(".")
 
 
 def test_as_many_messages_as_are_allowed_fit_into_a_frame() -> None:

@@ -158,7 +158,7 @@ def test_what_servers_are_due(servers: list[Server], n: int, dues: list[str]) ->
     [
         ([server("n1", 0)], 1, "must be positive"),
         ([server("n1", float("nan"))], 1, "must be positive"),
-        (equal_servers(2), 3, "2 distinct servers"),
+        (equal_servers(2), 3, r"number of nodes \(2\)"),
     ],
 )
 def test_impossible_requests_are_refused(servers: list[Server], n: int, words: str) -> None:

@@ -75,7 +75,9 @@ def test_a_low_hard_limit_is_refused_with_the_number_that_is_needed(
 ) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda which: (FEW, FEW))
     for refuse in (check_hard_limit, allow_open_files):
-        with pytest.raises(OpenFilesError, match=r"n1 needs up to 1000000 .* allows 40") as caught:
+        with pytest.raises(
+            OpenFilesError, match=r"n1 needs up to 1000000 .* limit is 40"
+        ) as caught:
             refuse(1_000_000, "n1")
         assert "ulimit -n" in caught.value.hint
     check_hard_limit(FEW, "n1")
@@ -89,5 +91,5 @@ def test_a_node_that_may_open_too_few_files_says_so_before_it_opens_any(tmp_path
     done = limited(FEW, FEW, "-m", "kvctl_node", *home.arguments())
     assert done.returncode == 71
     needed = node_files(home.config).total
-    assert f"n1 needs up to {needed} open files, and the system allows {FEW}" in done.stderr
+    assert f"n1 needs up to {needed} open files, but the system limit is {FEW}" in done.stderr
     assert not (home.node / "data.sqlite").exists()

@@ -287,7 +287,7 @@ def test_a_damaged_commit_log_is_refused_and_left_as_it_is(nodes: Path) -> None:
     home = nodes / "n1"
     with changing(home / "data.sqlite") as database:
         database.execute("UPDATE log SET checksum = checksum + 1")
-    with pytest.raises(CorruptRecordError, match="commit log does not match its checksum"):
+    with pytest.raises(CorruptRecordError, match="checksum mismatch in commit log"):
         upgrade(home)
     assert format_of(home) == 4
 

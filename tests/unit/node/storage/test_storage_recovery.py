@@ -42,7 +42,7 @@ def test_a_directory_in_use_or_of_other_partitions_is_refused_and_left_unlocked(
     with pytest.raises(DataDirectoryError, match=r"in use by process \d+"):
         open_engine(tmp_path / "deep" / "data")
     engine.close()
-    with pytest.raises(DataDirectoryError, match="8 partitions, not 16"):
+    with pytest.raises(DataDirectoryError, match="partitions = 8, but the configuration has 16"):
         SqliteStorageEngine.open(tmp_path / "deep" / "data", CONFIG, partitions=16)
     open_engine(tmp_path / "deep" / "data").close()
     assert (tmp_path / "deep" / "data").stat().st_mode & 0o777 == 0o700
@@ -115,7 +115,7 @@ def test_what_is_missing_or_changed_in_the_database_is_refused(store: Path, stat
 @pytest.mark.parametrize("version", [0, 99])
 def test_another_data_format_may_be_another_kvctl_or_damage(store: Path, version: int) -> None:
     in_database(store, f"PRAGMA user_version = {version}")
-    with pytest.raises(DataFormatError, match=rf"data format {version}.*or it is damaged"):
+    with pytest.raises(DataFormatError, match=rf"data format {version}.*the file is corrupt or"):
         open_engine(store)
 
 

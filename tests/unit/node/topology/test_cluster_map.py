@@ -125,9 +125,9 @@ def test_who_decides(current: ClusterMap, agreeing: str, decides: bool) -> None:
 @pytest.mark.parametrize(
     ("before", "after", "why"),
     [
-        (SWITCHED, cancel(SWITCHED), "no step leads from SWITCHED"),
-        (WIPED, admit_disk(WIPED, "n2", "disk-of-n2"), "no step leads"),
-        (THREE, declare_lost(THREE, ["n1", "n2", "n3"]), "nobody votes"),
+        (SWITCHED, cancel(SWITCHED), "it is not a valid transition from phase SWITCHED"),
+        (WIPED, admit_disk(WIPED, "n2", "disk-of-n2"), "it is not a valid transition"),
+        (THREE, declare_lost(THREE, ["n1", "n2", "n3"]), "no member is a voter"),
     ],
     ids=["no way back once reads have switched", "a removed disk returns", "all are lost"],
 )

@@ -75,7 +75,7 @@ def test_a_plan_keeps_its_version_while_its_map_is_in_force() -> None:
     current = founding_map(3)
     first, again = removal(current, ["n3"]), removal(current, ["n3"])
     assert (first.version, first.first_map) == (again.version, again.first_map)
-    with pytest.raises(ConfigError, match="changing already"):
+    with pytest.raises(ConfigError, match="already in progress"):
         removal(first.first_map, ["n3"])
 
 
@@ -124,7 +124,7 @@ def test_servers_that_cannot_hold_the_copies_are_refused() -> None:
     with pytest.raises(ConfigError, match="N=3"):
         make_plan(current, current.members[:2], quorum=QuorumConfig(3, 2, 2))
     current = founding_map("aaab")
-    with pytest.raises(ConfigError, match="b would have no node left"):
+    with pytest.raises(ConfigError, match="last node of data center b"):
         removal(current, ["n4"])
-    with pytest.raises(InvalidRequestError, match="no data center 'c'"):
+    with pytest.raises(InvalidRequestError, match="unknown data center 'c'"):
         make_plan(current, [*current.members, Server("n5", "its disk", center="c")])

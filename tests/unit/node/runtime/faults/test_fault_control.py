@@ -153,18 +153,18 @@ def test_if_the_file_cannot_be_written_no_fault_is_set_but_one_can_be_lifted(
     rig.set(SLOW)
     rig.path.unlink()
     home.rmdir()
-    with pytest.raises(StorageError, match="cannot be written"):
+    with pytest.raises(StorageError, match="cannot write"):
         rig.set({**CUT, "id": "f3"})
     assert rig.ids == ["f1", "f2"]
     with pytest.raises(StorageError) as refused:
         rig.control.on_lift_command(LiftRequest("f1"), rig.at(0))
-    assert "back after a restart" in refused.value.hint
+    assert "return after a restart" in refused.value.hint
     assert rig.ids == ["f2"]
 
 
 def test_a_fault_of_other_nodes_is_refused_and_one_too_many(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
-    with pytest.raises(InvalidRequestError, match="no link from or to n1"):
+    with pytest.raises(InvalidRequestError, match="does not affect any link to or from n1"):
         rig.set({**CUT, "links": [["n2", "n3"]]})
     for number in range(FAULTS_MAX):
         rig.set({**CUT, "id": f"f{number}"})

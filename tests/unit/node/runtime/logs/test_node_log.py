@@ -37,7 +37,7 @@ def test_the_last_complaint_that_passes_says_that_more_are_left_out() -> None:
         return record.getMessage() if limit.filter(record) else ""
 
     began_s = 100 * REPEAT_INTERVAL_S
-    last = "bad (more like this are left out for a while)"
+    last = "bad (similar messages are temporarily suppressed)"
     expected = ["bad"] * (REPEATS_MAX - 1) + [last, "", ""]
     assert [written("bad", began_s) for _ in expected] == expected
     assert written("another", began_s) == "another"

@@ -48,7 +48,7 @@ def test_of_two_creators_at_once_the_first_wins(
 
 @pytest.mark.parametrize("name", ["client", "../n1", "N1", ""])
 def test_a_name_that_is_not_a_nodes_is_refused(tmp_path: Path, name: str) -> None:
-    with pytest.raises(ConfigError, match="cannot be the name"):
+    with pytest.raises(ConfigError, match="invalid node name"):
         create_keys(tmp_path / "keys", [name])
 
 
@@ -59,7 +59,7 @@ def test_a_secret_others_can_reach_is_refused_with_the_remedy(tmp_path: Path, mo
     path.chmod(mode)
     with pytest.raises(ConfigError, match="other users") as caught:
         load_key(path)
-    assert caught.value.hint == f"chmod 600 {path}"
+    assert caught.value.hint == f"run `chmod 600 {path}`"
 
 
 def test_a_public_half_may_be_readable_but_is_no_key_to_serve_with(tmp_path: Path) -> None:
@@ -69,14 +69,14 @@ def test_a_public_half_may_be_readable_but_is_no_key_to_serve_with(tmp_path: Pat
     path.write_text(f'{{"public": "{public}"}}')
     path.chmod(0o644)
     assert load_public_key(path) == CurveKey(public)
-    with pytest.raises(ConfigError, match="no secret"):
+    with pytest.raises(ConfigError, match="does not contain a secret key"):
         load_key(path)
 
 
 def test_a_missing_key_says_where_keys_come_from(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="cannot read the key") as caught:
+    with pytest.raises(ConfigError, match="cannot read key file") as caught:
         load_key(tmp_path / "n1.key")
-    assert "brought up" in caught.value.hint
+    assert "kvctl doctor --fix" in caught.value.hint
 
 
 @pytest.mark.parametrize(

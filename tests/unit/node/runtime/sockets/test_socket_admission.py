@@ -121,7 +121,7 @@ def test_strangers_do_not_make_a_node_read_its_keys_over_and_over(
 def test_a_taken_port_is_named_together_with_the_node(cluster: Cluster) -> None:
     cluster.serve("n1")
     port = cluster.config.node("n1").peer_port
-    with pytest.raises(PortTakenError, match=f"port {port} of n1 is taken"):
+    with pytest.raises(PortTakenError, match=f"port {port} of n1 is in use"):
         cluster.serve("n1")
 
 

@@ -263,7 +263,7 @@ def test_sound_tables_are_merged_while_there_is_no_room_for_a_damaged_one(tmp_pa
         engine.commit()
         engine.freeze_memtable()
     deadline_s = time.monotonic() + 30
-    while not (engine.stats().compactions and "free disk" in engine.stats().background_error):
+    while not (engine.stats().compactions and "disk space" in engine.stats().background_error):
         assert not engine.settle(0.02)
         assert time.monotonic() < deadline_s, engine.stats()
     assert engine.stats().corrupt_sstables == (path.name,)

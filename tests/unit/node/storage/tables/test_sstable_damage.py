@@ -137,7 +137,7 @@ def test_a_block_of_another_table_is_not_believed(tmp_path: Path) -> None:
     older, newer = made(tmp_path), made(tmp_path, table_id=2)
     shutil.copyfile(older.path, newer.path)
     newer.open()
-    with pytest.raises(CorruptRecordError, match="does not match its checksum"):
+    with pytest.raises(CorruptRecordError, match="checksum mismatch"):
         newer.find(place(100))
     newer.close()
 
