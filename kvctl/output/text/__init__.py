@@ -10,5 +10,6 @@ people and their tools wrote.
 * `durations`: `200ms`, `5s`, `1h30m`. `counts`: `1 key`, `2 keys`.
 * `rotated_lines`: reads a log that is being rotated.
 * `json_texts`: the objects of a stream of JSON, however it is laid out.
+* `problem_summary`: groups the problems in an input file by cause.
 * `manual_pages`: the pages of the manual, and parts of them.
 """
