@@ -202,7 +202,7 @@ class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Top-level fields. Only `title` and `step` are required."""
+    """A scenario requires only `title` and `step`."""
 
     title: str
     """Heading printed at the start of the run."""
