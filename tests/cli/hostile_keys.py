@@ -42,4 +42,4 @@ def assert_harmless(outcome: CommandResult) -> None:
     for text in (outcome.text, outcome.stderr):
         driving = {one for one in text if not one.isprintable() and one not in "\n\t"}
         assert not driving, text
-    assert "itself failed" not in outcome.stderr
+    assert "internal error" not in outcome.stderr

@@ -1,7 +1,9 @@
 """Finding the command lines that messages, help and examples show, and parsing them as kvctl would.
 
-A shown command begins with `kvctl`, goes on with words that can be arguments, and ends where the
-sentence goes on. What stands in for a value in the source (`{name}`) becomes a word of its own.
+A command in backticks extends to the closing backtick. Any other command begins with `kvctl` and
+ends at the first word that cannot be an argument.
+
+What stands in for a value in the source (`{name}`) becomes a word of its own.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from typing import NamedTuple
 from kvctl.cli.app import find
 from kvctl.cli.command_table import COMMANDS
 from kvctl.cli.invocation import all_commands
+from kvctl.output.text.command_lines import QUOTED
 from kvctl_node.errors import InvalidRequestError
 
 ROOT = Path(__file__).parents[2]
@@ -25,6 +28,8 @@ FILLED_IN = "FILLED-IN"
 OF_NODES = frozenset({"start", "stop", "restart", "kill", "pause", "resume", "wipe"})
 """Commands that want nodes, or `--all`."""
 
+IN_BACKTICKS = re.compile(rf"`(kvctl\s(?:{QUOTED}|[^`])*+)`")
+"""A command in backticks. Its quoted arguments may contain backticks of their own."""
 _KVCTL = re.compile(r"(?<![\w/.=<-])kvctl(?= )")
 _ARGUMENT = re.compile(
     rf"""-.* | .*{FILLED_IN}.* | [A-Z][A-Z:|]* | .*[0-9=,<>:/*$].* | ['"].*
@@ -41,18 +46,38 @@ class Shown(NamedTuple):
     text: str
     words: list[str]
     """Those after `kvctl`."""
+    is_reference: bool = False
+    """True if the text only refers to the command, so its arguments may be left out."""
+
+    @property
+    def problem(self) -> str:
+        problem = problem_of(self.words)
+        return "" if self.is_reference and not problem.startswith("unknown") else problem
 
 
 def shown_commands(*packages: str) -> Iterator[Shown]:
-    """Every place in these packages where a text says `kvctl` and a word."""
-    for source, text in (*_helps(), *_texts_in(packages)):
-        for words in command_words(text):
+    """Yield the commands shown in the help and in the strings of these packages."""
+    for command in all_commands():
+        source = f"the help of {command.path}"
+        yield from commands_in_text(source, command.about)
+        for line in command.examples.splitlines():
+            example = line.strip().partition("   ")[0]  # without its comment
+            yield from (Shown(source, line, words) for words in command_words(example))
+    for source, text in _texts_in(packages):
+        yield from commands_in_text(source, text)
+
+
+def commands_in_text(source: str, text: str) -> Iterator[Shown]:
+    """Yield the commands in a message, but not mentions of kvctl itself ("let kvctl choose").
+
+    A command in backticks must be complete if the text tells the user to run it.
+    """
+    for match in IN_BACKTICKS.finditer(text):
+        is_instruction = re.search(r"\brun\s\Z", text[: match.start()], re.IGNORECASE)
+        yield Shown(source, text, _words_of_example(match[1]), not is_instruction)
+    for words in command_words(IN_BACKTICKS.sub("COMMAND", text)):
+        if words and (words[0] in COMMANDS or words[0].startswith("-")):
             yield Shown(source, text, words)
-
-
-def _helps() -> Iterator[tuple[str, str]]:
-    for one in all_commands():
-        yield f"the help of {one.path}", f"{one.about}\n{one.examples}"
 
 
 def _texts_in(packages: Iterable[str]) -> Iterator[tuple[str, str]]:
@@ -76,7 +101,8 @@ def _part(part: ast.expr) -> str:
 
 def command_words(text: str) -> Iterator[list[str]]:
     """The words of each command in a text, as far as they can belong to it."""
-    for line in text.splitlines():
+    yield from map(_words_of_example, IN_BACKTICKS.findall(text))
+    for line in IN_BACKTICKS.sub("COMMAND", text).splitlines():
         if line.lstrip().startswith("kvctl ") and not line.endswith((".", ",", ":")):
             yield _words_of_example(line.strip().partition("   ")[0])
             continue
@@ -116,6 +142,8 @@ def problem_of(words: list[str]) -> str:
         rest = rest[2:]
     if not rest or rest[0].isupper() or rest[0] in (FILLED_IN, "--help"):
         return ""  # any command
+    if rest[0] in COMMANDS and COMMANDS[rest[0]].is_group and rest[1:2] == [FILLED_IN]:
+        return ""  # any command of the group
     given: dict[str, list[str]] = {}
     try:
         command, rest = find(rest, given)

@@ -125,7 +125,7 @@ def test_there_is_a_script_for_each_shell_and_it_is_installed_once(
         assert (tmp_path / file).read_text() == script
     assert (tmp_path / ".bashrc").read_text() == "\nsource ~/.bash_completions/kvctl.sh\n"
     monkeypatch.setenv("SHELL", "/bin/false")
-    assert "name it: bash, zsh or fish" in kvctl("completion", "show").stderr
+    assert "specify the shell: bash, zsh or fish" in kvctl("completion", "show").stderr
 
 
 @pytest.mark.parametrize(
@@ -133,7 +133,7 @@ def test_there_is_a_script_for_each_shell_and_it_is_installed_once(
     [
         ("zsh", "kvctl config s", """_arguments '*: :(("show":"Show the""", 0),
         ("zsh", "kvctl get k", "_files\n", 0),
-        ("fish", "kvctl config s", "show\tShow the configuration", 0),
+        ("fish", "kvctl config s", "show\tShow the cluster's configuration", 0),
         ("fish", "kvctl get k", "", 1),
     ],
 )

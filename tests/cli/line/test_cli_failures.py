@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.cluster.cluster import Cluster
+from kvctl.errors import ClusterUnreachableError
 from kvctl.output.text.command_lines import wants_json
 from kvctl_node.errors import IndeterminateError
 from tests.cli.cli_run import Command
@@ -24,9 +26,34 @@ def test_a_failure_is_told_with_its_exit_code_and_kind(kvctl: Command, store: Fa
 
 
 def test_no_cluster_is_exit_code_5_with_a_hint(kvctl: Command) -> None:
-    told = "error: there is no cluster yet.\nhint: kvctl up starts one.\n"
+    told = "error: no cluster exists yet\nhint: run `kvctl up` to create one\n"
     assert kvctl("get", "k") == (5, b"", told)
     assert kvctl("get", "k", "-c", "shop", "-o", "json").error["kind"] == "no_such_cluster"
+
+
+@pytest.mark.usefixtures("shop")
+@pytest.mark.parametrize(
+    ("message", "names_stopped_node"),
+    [
+        ("n2 did not respond", True),
+        ("no response from node 'n2'", True),
+        ("cannot reach n2: n2 refused the connection", True),
+        ("no response from n1", False),
+        ("no response from n22", False),
+        ("n2 refused the connection, n3 refused the connection", False),
+    ],
+)
+def test_an_unreachable_node_that_is_stopped_is_recognized_in_any_wording(
+    message: str,
+    names_stopped_node: bool,
+    kvctl: Command,
+    store: FakeClient,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(Cluster, "running_pids", lambda _: {"n1": 1})
+    store.failures["k"] = ClusterUnreachableError(message)
+    stopped = "error: n2 is not running\nhint: run `kvctl start n2` to start it\n"
+    assert kvctl("get", "k") == (5, b"", stopped if names_stopped_node else f"error: {message}\n")
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is full")
@@ -35,7 +62,7 @@ def test_a_full_disk_behind_stdout_is_a_sentence() -> None:
     with Path("/dev/full").open("wb") as full:
         done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, check=False)
     assert done.returncode == 74
-    assert done.stderr == b"error: the output cannot be written: No space left on device.\n"
+    assert done.stderr == b"error: cannot write to standard output: No space left on device\n"
 
 
 WHILE_A_STRING_IS_EVALUATED = """
@@ -75,15 +102,15 @@ def test_an_interrupt_ends_with_130_wherever_it_comes(run: str, tmp_path: Path) 
     assert (done.returncode, done.stderr) == (130, b"")
 
 
-DEFECT = "error: kvctl itself failed: RuntimeError: Boom.\n"
-WHERE = "hint: the same command with --debug shows where.\n"
+DEFECT = "error: internal error: RuntimeError: Boom\n"
+WHERE = "hint: run the command again with --debug to see the traceback\n"
 
 
 @pytest.mark.parametrize(
     ("error", "code", "told"),
     [
         (RuntimeError("Boom"), 74, DEFECT + WHERE),
-        (BrokenPipeError(32, "Broken pipe"), 74, "error: the system refused: Broken pipe.\n"),
+        (BrokenPipeError(32, "Broken pipe"), 74, "error: system error: Broken pipe\n"),
         (KeyboardInterrupt(), 130, ""),
     ],
 )
@@ -116,7 +143,7 @@ def test_a_backup_that_is_there_is_a_usage_error_also_without_a_cluster(
 ) -> None:
     (tmp_path / "backup.json").touch()
     outcome = kvctl("backup", str(tmp_path))
-    assert outcome.code == 2 and "there is a backup" in outcome.stderr
+    assert outcome.code == 2 and "already contains a backup" in outcome.stderr
 
 
 def test_an_unreadable_configuration_file_is_a_usage_error(kvctl: Command) -> None:

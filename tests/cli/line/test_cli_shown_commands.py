@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 import subprocess
 
@@ -10,44 +9,61 @@ import pytest
 
 from kvctl.cli.command_table import COMMANDS
 from kvctl.output.text.command_lines import CLUSTERLESS, for_cluster, kvctl_command
+from kvctl.output.text.prose import rows_of
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored
 from tests.cli.hostile_keys import HOSTILE_KEYS, OTHER_COMMAND
-from tests.cli.shown_lines import command_words, problem_of, shown_commands
+from tests.cli.shown_lines import (
+    IN_BACKTICKS,
+    command_words,
+    commands_in_text,
+    problem_of,
+    shown_commands,
+)
 
 BASH = shutil.which("bash")
-PROSE = {
-    *("and", "as", "can", "command", "did", "explains", "follows", "gives", "had", "has", "itself"),
-    *("keeps", "knows", "leaves", "made", "makes", "needs", "never", "reads", "that", "wrote"),
-}
-"""Words that follow `kvctl` where it is only spoken of."""
 
 
 def test_every_shown_command_exists_with_its_options_and_arguments() -> None:
-    shown = [
-        one for one in shown_commands("kvctl", "node") if not PROSE.intersection(one.words[:1])
-    ]
+    shown = list(shown_commands("kvctl", "node"))
     names = {one.words[0] for one in shown if one.words}
     assert names >= set(COMMANDS) - CLUSTERLESS, "the search finds nothing any more"
-    problems = [(one, problem_of(one.words)) for one in shown]
+    problems = [(one, one.problem) for one in shown]
     assert [f"{one.source}: {why}: {one.text!r}" for one, why in problems if why] == []
 
 
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("kvctl nodes add and rm change it.", "there is no command 'nodes'"),
-        ("kvctl config sets r=1", "there is no command 'config sets'"),
-        ("kvctl get KEY --explian shows why", "there is no option --explian"),
+        ("kvctl nodes add and rm change it.", "unknown command 'nodes'"),
+        ("kvctl config sets r=1", "unknown command 'config sets'"),
+        ("kvctl get KEY --explian shows why", "unknown option --explian"),
         ("kvctl resolve makes it.", "resolve lacks KEY"),
         ("kvctl restart lets the nodes use it.", "restart names no node"),
-        ("kvctl -c shop stauts", "there is no command 'stauts'"),
-        ("kvctl put KEY -w", "-w needs a value"),
+        ("kvctl -c shop stauts", "unknown command 'stauts'"),
+        ("kvctl put KEY -w", "-w requires a value"),
+        ("run `kvctl stauts` to check", "unknown command 'stauts'"),
+        ("run `kvctl get cart --explian` to see why", "unknown option --explian"),
+        ("the node's data stays; run `kvctl resolve` first", "resolve lacks KEY"),
+        ("run `kvctl get '`a`'\n--explian`", "unknown option --explian"),
     ],
 )
 def test_a_command_that_does_not_exist_is_noticed(text: str, problem: str) -> None:
     (words,) = command_words(text)
     assert problem in problem_of(words)
+
+
+@pytest.mark.parametrize(
+    ("text", "problems"),
+    [
+        ("let kvctl assign the ports", []),
+        ("a directory created by `kvctl check --out`", [""]),
+        ("a directory created by `kvctl check --outt`", ["unknown option --outt"]),
+        ("run `kvctl check --out` first", ["--out requires a value"]),
+    ],
+)
+def test_only_a_command_to_run_needs_its_arguments(text: str, problems: list[str]) -> None:
+    assert [shown.problem for shown in commands_in_text("a hint", text)] == problems
 
 
 def pasted(line: str) -> list[str]:
@@ -67,8 +83,11 @@ def test_a_hint_about_any_key_pasted_does_what_it_says(
 ) -> None:
     for command in (("put", "--blind", *cluster, "--", key, "b"), ("get", *cluster, "--", key)):
         store.objects = {key: stored(b"a", b"c")}
-        hint = re.search(r"^hint: (kvctl .*) (shows them|keeps)", kvctl(*command).stderr, re.M)
+        stderr = kvctl(*command).stderr
+        hint = IN_BACKTICKS.search(stderr, stderr.index("\nhint: "))
         assert hint is not None
+        rows = rows_of(stderr.splitlines()[-1], 20)
+        assert any(hint[0] in row for row in rows), "a narrow terminal does not break the command"
         words = pasted(hint[1])
         store.connected = {}
         again = kvctl(*words)
@@ -94,8 +113,14 @@ def test_a_named_cluster_is_named_in_every_command() -> None:
     assert set(known) > CLUSTERLESS
 
 
+def test_apostrophes_do_not_hide_a_command_from_the_cluster_option() -> None:
+    text = "the node's disk is full; run `kvctl status` to see the other nodes' disks"
+    assert "`kvctl -c shop status`" in for_cluster(text, "shop", list(COMMANDS))
+
+
 def test_a_key_that_reads_like_a_command_is_left_alone() -> None:
-    for key in (OTHER_COMMAND, f"it's {OTHER_COMMAND}", f"\n{OTHER_COMMAND}"):
+    for key in (OTHER_COMMAND, f"it's {OTHER_COMMAND}", f"\n{OTHER_COMMAND}", f"`{OTHER_COMMAND}`"):
         line = kvctl_command("resolve", key, options=("--pick", "n1:1"))
-        named = for_cluster(f"{line} keeps it.", "shop", list(COMMANDS))
-        assert pasted(named.removesuffix(" keeps it."))[2:] == pasted(line)
+        named = for_cluster(f"it's safe to run `{line}`", "shop", list(COMMANDS))
+        (shown,) = IN_BACKTICKS.findall(named)
+        assert pasted(shown) == ["-c", "shop", *pasted(line)]

@@ -62,7 +62,7 @@ def test_no_key_or_value_drives_a_terminal(
 def test_no_failure_that_names_a_key_drives_a_terminal(
     key: str, kvctl: Command, store: FakeClient
 ) -> None:
-    assert f"error: {printable(key)} is not found." in kvctl("get", "--", key).stderr
+    assert f"error: key '{printable(key)}' not found" in kvctl("get", "--", key).stderr
     store.failures[key] = UnavailableError(f"{key} is away.", hint=f"ask {key}.")
     for options in ((), ("-o", "json"), ("--debug",)):
         outcome = kvctl("put", *options, "--", key, "v", terminal=True)
@@ -125,7 +125,7 @@ def test_a_list_on_a_terminal_shortens_large_values_and_says_how_to_see_them(
     store.objects["one"] = stored(b"c" * LARGE)
     shown = kvctl(*line.split(), terminal=True)
     assert len(shown.text) < 4000
-    assert "shortened here; with -o jsonl, or into a pipe, all is written.\n" in shown.stderr
+    assert "truncated; use -o jsonl or a pipe to get the full output\n" in shown.stderr
     assert len(kvctl(*line.split(), "-o", "json", terminal=True).text) > LARGE
 
 
@@ -138,10 +138,10 @@ def test_a_conflict_goes_whole_into_a_pipe(kvctl: Command, store: FakeClient) ->
 def test_a_shortened_value_holds_whole_characters(
     letter: str, kvctl: Command, store: FakeClient
 ) -> None:
-    for more, end in ((1, "... ("), (0, "\t")):
+    for more, end in ((1, "...("), (0, "kn1:2")):
         store.objects = {"k": stored(letter.encode() * (VALUE_SHOWN_CHARS + more), b"b")}
-        (line,) = kvctl("conflicts", terminal=True).text.splitlines()
-        assert f"={letter * VALUE_SHOWN_CHARS}{end}" in line
+        cells = "".join(kvctl("conflicts", terminal=True).text.split())  # a long cell is folded
+        assert f"n1:1{letter * VALUE_SHOWN_CHARS}{end}" in cells
 
 
 @pytest.mark.parametrize("is_terminal", [True, False])

@@ -8,16 +8,18 @@ from pathlib import Path
 import pytest
 
 from kvctl.cli.command_table import ALIASES, COMMANDS
-from kvctl.cli.habits import hint_for_command
-from kvctl.cli.invocation import all_commands
-from kvctl.output.text.manual_pages import page_text
+from kvctl.cli.habits import equivalents, hint_for_command
+from kvctl.cli.invocation import GlobalOptions, all_commands, fields_of
 from kvctl_node import VERSION
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored
-from tests.cli.shown_lines import problem_of
+from tests.cli.shown_lines import command_words, problem_of
 from tests.cli.stopped_cluster import make_cluster
 
-HELP = "kvctl get --help shows how it is used."
+HELP = "run `kvctl get --help` for usage"
+NO_SUGGESTION = "run `kvctl --help` to list the commands"
+DASH = "use -- before a value that starts with a dash: `kvctl put KEY -- -5`"
+QUORUMS = "use -r to set the read quorum and -w to set the write quorum"
 
 
 def test_every_command_explains_itself_and_each_of_its_options(kvctl: Command) -> None:
@@ -26,12 +28,39 @@ def test_every_command_explains_itself_and_each_of_its_options(kvctl: Command) -
         outcome = kvctl(*command.path.split(), "--help")
         assert outcome.code == 0 and f"Usage: kvctl {command.path}" in outcome.text
         assert [one.name for one in command.parameters if not one.about] == []
-        for one in command.parameters:
+        for one in set(command.parameters) - set(fields_of(GlobalOptions)):
             assert not one.flags or ", ".join(one.flags) in outcome.text
     summaries = {one.path: one.summary for one in found if " " not in one.path}
     assert summaries == {
         name: entry.summary for name, entry in COMMANDS.items() if not entry.is_group
     }
+
+
+def test_global_options_are_listed_only_in_the_root_help(kvctl: Command) -> None:
+    root = kvctl("--help").text
+    for option in fields_of(GlobalOptions):
+        assert f"\n  {', '.join(option.flags)}" in root
+    assert all(name in root for name in ("KVCTL_HOME", "KVCTL_CLUSTER", "NO_COLOR"))
+    for line in ("get", "node", "node add"):
+        text = kvctl(*line.split(), "--help").text
+        assert "Global options:\n  Run `kvctl --help`" in text
+        assert "--no-color" not in text and "--cluster" not in text
+
+
+def test_diagram_formats_are_listed_only_where_they_apply(kvctl: Command) -> None:
+    assert "<table|plain|json|jsonl|shiviz|mermaid>" in kvctl("events", "--help").text
+    assert "|mermaid>" in kvctl("lab", "open", "--help").text
+    for text in (kvctl("--help").text, kvctl("get", "--help").text, kvctl("ls", "-oxml").stderr):
+        assert "jsonl" in text and "shiviz" not in text and "mermaid" not in text
+    for diagram in ("shiviz", "mermaid"):
+        assert kvctl("-o", diagram, "events").code == 5, "accepted, but there is no cluster"
+        assert f"does not support -o {diagram}" in kvctl("-o", diagram, "ls").stderr
+
+
+@pytest.mark.parametrize("name", ["get", "put", "del", "up", "check"])
+def test_the_help_explains_each_quorum_mode_by_name(name: str, kvctl: Command) -> None:
+    text = " ".join(kvctl(name, "--help").text.split())
+    assert re.search(r"sloppy[^:.]*: fallback nodes [^.]*\. `?strict`?: only primary", text)
 
 
 def test_help_lists_every_command_with_its_summary(kvctl: Command) -> None:
@@ -60,56 +89,56 @@ def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
 @pytest.mark.parametrize(
     ("line", "message", "hint"),
     [
-        ("gte k", "there is no command 'gte'.", "did you mean get?"),
-        ("frobnicate", "there is no command 'frobnicate'.", "kvctl --help lists the commands."),
-        ("member list", "there is no command 'member'.", "did you mean status?"),
-        ("endpoint health", "there is no command 'endpoint'.", "did you mean status --check?"),
-        ("n1 kill", "there is no command 'n1'.", "did you mean kill n1?"),
-        ("node remove n1", "there is no command 'node remove'.", "did you mean node rm?"),
-        ("config shwo", "there is no command 'config shwo'.", "did you mean show?"),
-        ("get k --explian", "there is no option --explian.", "did you mean --explain?"),
-        ("link n1>n2 --cut", "there is no option --cut.", "did you mean --drop?"),
-        ("status --json", "there is no option --json.", "did you mean -o json?"),
-        ("put k v --w 2", "there is no option --w.", "did you mean -w?"),
-        ("events --last 5", "there is no option --last.", "did you mean --tail?"),
-        ("up --node 3", "there is no option --node.", "did you mean --nodes?"),
+        ("gte k", "unknown command 'gte'", "did you mean `get`?"),
+        ("frobnicate", "unknown command 'frobnicate'", NO_SUGGESTION),
+        ("member list", "unknown command 'member'", "did you mean `status`?"),
+        ("endpoint health", "unknown command 'endpoint'", "did you mean `status --check`?"),
+        ("n1 kill", "unknown command 'n1'", "did you mean `kill n1`?"),
+        ("node remove n1", "unknown command 'node remove'", "did you mean `node rm`?"),
+        ("config shwo", "unknown command 'config shwo'", "did you mean `show`?"),
+        ("get k --explian", "unknown option --explian", "did you mean --explain?"),
+        ("link n1>n2 --cut", "unknown option --cut", "did you mean --drop?"),
+        ("status --json", "unknown option --json", "did you mean -o json?"),
+        ("put k v --w 2", "unknown option --w", "did you mean -w?"),
+        ("events --last 5", "unknown option --last", "did you mean --tail?"),
+        ("up --node 3", "unknown option --node", "did you mean --nodes?"),
         (
             "get --prefix user:",
-            "there is no option --prefix.",
-            "kvctl scan PREFIX lists the keys that begin so, with their values.",
+            "unknown option --prefix",
+            "run `kvctl scan PREFIX` to list matching keys and their values",
         ),
-        (
-            "put x -5",
-            "there is no option -5.",
-            "a value that begins with a dash goes after --: kvctl put KEY -- -5.",
-        ),
-        ("get", "KEY is missing.", HELP),
-        ("get k --mode", "--mode needs a value.", HELP),
-        ("get k --explain=yes", "--explain takes no value.", ""),
-        ("get k --mode stric", "--mode is sloppy or strict, not 'stric'.", ""),
-        ("get k -r 0", "-r takes a whole number from 1 on, not '0'.", ""),
-        ("lab --seed -1", "--seed takes a whole number from 0 to 1e+18, not '-1'.", ""),
-        ("node add --count 999", "--count takes a whole number from 1 to 256, not '999'.", ""),
-        ("up --capacity n1", "--capacity takes NODE=X,..., not 'n1'.", ""),
+        ("put x -5", "unknown option -5", DASH),
+        ("get", "missing argument KEY", HELP),
+        ("get k --mode", "--mode requires a value", HELP),
+        ("get k --explain=yes", "--explain does not take a value", ""),
+        ("get k --mode stric", "--mode must be sloppy or strict, not 'stric'", ""),
+        ("get k -r 0", "-r must be a positive integer, not '0'", ""),
+        ("lab --seed -1", f"--seed must be an integer from 0 to {10**18}, not '-1'", ""),
+        ("node add --count 999", "--count must be an integer from 1 to 256, not '999'", ""),
+        ("up --capacity n1", "--capacity must have the form NODE=X,..., not 'n1'", ""),
         (
             "get k --timeout soon",
-            "--timeout is not a duration: 'soon'.",
-            "write a number and a unit, such as 200ms, 5s, 10m or 1h30m.",
+            "--timeout must be a duration, not 'soon'",
+            "use a number with a unit, such as 200ms, 5s, 10m or 1h30m",
         ),
         (
             "put a b c",
-            "c is one word too many.",
-            "a value with spaces is one word in quotes: kvctl put KEY 'TWO WORDS'.",
+            "unexpected argument 'c'",
+            "quote a value that contains spaces: `kvctl put KEY 'TWO WORDS'`",
         ),
-        ("stop", "no node was named.", "name nodes, or say --all."),
-        ("kill n1 --all", "--all and names of nodes contradict each other.", ""),
-        ("put k v --blind --context x", "--blind and --context contradict each other.", ""),
-        ("up --fg --no-wait", "--fg and --no-wait contradict each other.", ""),
-        ("bench -r 1", "-r and -w are for --target.", "`kvctl config set r=2` changes a cluster."),
+        ("stop", "no nodes specified", "specify one or more nodes, or use --all"),
+        ("kill n1 --all", "--all cannot be used together with node names", ""),
+        ("put k v --blind --context x", "--blind and --context cannot be used together", ""),
+        ("up --fg --no-wait", "--fg and --no-wait cannot be used together", ""),
+        (
+            "bench -r 1",
+            "-r and -w require --target",
+            "to change the quorums of a kvctl cluster, use `kvctl config set r=2`",
+        ),
         (
             "config set replicas=5",
-            "there is no setting 'replicas'.",
-            "N, the number of copies, is fixed when a cluster is made: kvctl up --replicas N.",
+            "unknown setting 'replicas'",
+            "set the replication factor when you create the cluster, with `kvctl up --replicas N`",
         ),
     ],
 )
@@ -126,24 +155,30 @@ def test_a_usage_error_is_one_sentence_a_hint_and_exit_code_2(
 @pytest.mark.parametrize(
     ("line", "hint"),
     [
-        ("status n1", "kvctl status shows n1 among the others; kvctl logs n1 prints what it says."),
-        ("down n1", "kvctl stop n1 stops one node."),
-        ("down shop", "kvctl -c NAME down is for the cluster of that name."),
-        ("kill all", "--all means all nodes."),
+        (
+            "status n1",
+            "run `kvctl status` to see all nodes, or `kvctl logs n1` to read this node's log",
+        ),
+        ("down n1", "run `kvctl stop n1` to stop a single node"),
+        ("down shop", "use -c to select a cluster: `kvctl -c NAME down`"),
+        ("kill all", "use --all to select all nodes"),
         (
             "exec n1 sh",
-            "it is a node, and runs no commands; kvctl exec -- CMD runs one on this machine.",
+            "omit the node name: `kvctl exec -- CMD` runs a command on this machine, not on a node",
         ),
-        ("node add 2", "kvctl node add --count 2 adds as many."),
-        ("backup FILE", "name a directory; it is made if it is not there."),
-        ("backup FILE/new", "name a directory; it is made if it is not there."),
+        ("node add 2", "run `kvctl node add --count 2` to add that many nodes"),
+        ("backup FILE", "specify a directory; it is created if it does not exist"),
+        ("backup FILE/new", "specify a directory; it is created if it does not exist"),
         (
             "restore FILE",
-            "name the directory of a backup; kvctl load FILE loads a file of records.",
+            "specify a backup directory, or run `kvctl load FILE` to import a file of records",
         ),
-        ("restore DIR/backup.json", "kvctl restore DIR restores the backup it is of."),
-        ("check --out FILE", "name a new directory; it is made."),
-        ("check --analyse FILE", "name a directory that kvctl check --out made."),
+        (
+            "restore DIR/backup.json",
+            "run `kvctl restore DIR` to restore the backup that contains this file",
+        ),
+        ("check --out FILE", "pass a directory to --out; kvctl creates it if necessary"),
+        ("check --analyse FILE", "pass a directory created by `kvctl check --out`"),
     ],
 )
 def test_what_is_mistaken_for_something_else_leads_to_the_right_command(
@@ -160,25 +195,57 @@ def test_what_is_mistaken_for_something_else_leads_to_the_right_command(
 
 
 def test_every_command_that_is_suggested_for_a_habit_exists() -> None:
-    suggested = re.findall(r"^\| `[a-z].* \| `([a-z].*)` \|$", page_text("coming-from"), re.M)
-    assert len(suggested) > 30
-    problems = [problem_of(one.split()) for one in suggested]
-    assert [one for one in problems if one.startswith("there is no")] == []
+    cells = {here for _, here in equivalents()}
+    suggested = [cell.strip("`").split() for cell in cells if re.fullmatch("`[a-z][^`]*`", cell)]
+    suggested += [words for cell in cells for words in command_words(cell)]
+    assert len(suggested) > 50
+    assert problem_of(["frobnicate"]).startswith("unknown")
+    assert [words for words in suggested if problem_of(words).startswith("unknown")] == []
+
+
+def test_each_foreign_name_has_one_equivalent() -> None:
+    typed = [words for words, _ in equivalents()]
+    assert len(typed) == len(set(typed))
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("put k -5 -w 2", DASH),
+        ("put k -text", DASH),
+        ("put k -----BEGIN", DASH),
+        ("put k v --ttl 5", "run `kvctl put --help` for usage"),
+        ("put k v -x", "run `kvctl put --help` for usage"),
+        ("put k v --consistency quorum", QUORUMS),
+        ("get k --consistency=one", QUORUMS),
+        ("ls --consistency one", "run `kvctl ls --help` for usage"),
+        ("link n1>n2 --latency 5ms", "did you mean --delay?"),
+        ("get k --latency", HELP),
+        ("drain n1", "did you mean `stop`?"),
+        ("bring", "did you mean `ring`?"),
+        *((word, NO_SUGGESTION) for word in ("sing", "login", "verify", "flush", "cleanup")),
+    ],
+)
+def test_a_suggestion_is_given_only_when_it_is_plausible(
+    line: str, hint: str, kvctl: Command
+) -> None:
+    outcome = kvctl(*line.split())
+    assert (outcome.code, outcome.stderr.splitlines()[1]) == (2, f"hint: {hint}")
 
 
 @pytest.mark.parametrize(
     ("wrong", "hint"),
     [
-        ("statsu", "did you mean status?"),
-        ("strat", "did you mean start?"),  # a slip of the finger may change something
-        ("pput", "did you mean put?"),
-        ("stat", "did you mean status?"),  # and not start
-        ("heap", "did you mean help?"),  # and not heal
-        ("top", "did you mean status --watch?"),  # and not stop
-        ("partitions", "did you mean ring?"),  # and not partition
-        ("partion", "did you mean partition?"),
-        ("show", "kvctl --help lists the commands."),
-        ("write", "did you mean put?"),  # and not wait
+        ("statsu", "did you mean `status`?"),
+        ("strat", "did you mean `start`?"),  # a slip of the finger may change something
+        ("pput", "did you mean `put`?"),
+        ("stat", "did you mean `status`?"),  # and not start
+        ("heap", "did you mean `help`?"),  # and not heal
+        ("top", "did you mean `status --watch`?"),  # and not stop
+        ("partitions", "did you mean `ring`?"),  # and not partition
+        ("partion", "did you mean `partition`?"),
+        ("show", NO_SUGGESTION),
+        ("write", "did you mean `put`?"),  # and not wait
     ],
 )
 def test_a_suggestion_never_leads_from_reading_to_changing(wrong: str, hint: str) -> None:
@@ -192,12 +259,12 @@ def test_help_knows_topics_before_commands_then_words_and_commands(kvctl: Comman
         "rm": "Usage: kvctl del",
         "merkle tree": "$ kvctl ",
         "Tombstones": "$ kvctl ",
-        "exit code 3": "code 3**: Unavailable: definitely not applied.",
-        "3": "code 3**: Unavailable: definitely not applied.",
-        "vector clock": "**version vector, vector clock, clock**",
+        "exit code 3": "code 3**: Unavailable: the request failed",
+        "3": "code 3**: Unavailable: the request failed",
+        "vector clock": "**vector clock** (also: version vector",
     }.items():
         assert told in kvctl("help", *asked.split()).text, asked
-    assert "did you mean exit-codes?" in kvctl("help", "exit").stderr
+    assert "did you mean `kvctl help exit-codes`?" in kvctl("help", "exit").stderr
     assert kvctl("help", "99").code == kvctl("help", "moon").code == 2
     assert "kvctl help keys" in kvctl("help", "context", "-o", "json").document["text"]
     assert kvctl("help", "put", "-o", "json").document["text"] == kvctl("put", "--help").text

@@ -88,7 +88,7 @@ def test_no_parameter_takes_an_empty_text_unless_that_means_something() -> None:
         if one.kind is bool or one.name in MAY_BE_EMPTY:
             one.read([""])
             continue
-        with pytest.raises(InvalidRequestError, match="is empty"):
+        with pytest.raises(InvalidRequestError, match="must not be empty"):
             one.read([""])
         refused += 1
     assert refused > 200
@@ -107,7 +107,7 @@ def test_no_parameter_takes_an_empty_text_unless_that_means_something() -> None:
 def test_an_empty_argument_is_named(line: tuple[str, ...], named: str, kvctl: Command) -> None:
     outcome = kvctl(*line)
     assert (outcome.code, outcome.stdout) == (2, b"")
-    assert outcome.stderr.startswith(f"error: {named} is empty.\nhint: is a shell variable not")
+    assert outcome.stderr.startswith(f"error: {named} must not be empty\nhint: check for an unset")
 
 
 @pytest.fixture
@@ -141,7 +141,7 @@ def test_no_argument_is_ever_a_defect(kvctl: Command) -> None:
         outcome = kvctl(
             *before, f"{NOT_UTF_8}\x1b[2J\n", "--timeout", "50ms", "-o", "json", stdin=b""
         )
-        assert "itself failed" not in outcome.stderr, before
+        assert "internal error" not in outcome.stderr, before
         assert outcome.text == "" or outcome.lines, before
 
 
@@ -194,7 +194,7 @@ def test_a_home_whose_name_is_no_text_is_refused_before_anything_is_made(
     monkeypatch.setenv("KVCTL_HOME", str(home))
     for command in ("up", "ls", "status"):
         outcome = kvctl(command)
-        assert "KVCTL_HOME is no UTF-8 text" in outcome.stderr
+        assert "KVCTL_HOME is not valid UTF-8" in outcome.stderr
         assert outcome.code == HomeError.exit_code
     assert not home.exists()
 

@@ -48,9 +48,9 @@ def test_a_wrong_one_of_many_is_refused_and_those_before_it_are_carried_out(
     cluster: ScriptedCluster,
 ) -> None:
     batch = cluster.client().batch()
-    with pytest.raises(InvalidRequestError, match="a key cannot be empty"):
+    with pytest.raises(InvalidRequestError, match="key must not be empty"):
         batch.put_all([("a", b"1"), ("b", b"2"), ("", b"3"), ("c", b"4")])
-    with pytest.raises(InvalidRequestError, match="a value is bytes or text"):
+    with pytest.raises(InvalidRequestError, match="value must be bytes or str"):
         batch.put_all([("a", {"b": 1})])  # type: ignore[list-item]
     with pytest.raises(InvalidRequestError, match="w must be between"):
         batch.put_all([("e", b"5")], w=9)
@@ -236,8 +236,8 @@ def test_a_request_that_nobody_may_wait_for_is_not_sent(cluster: ScriptedCluster
         batch.put("a", b"v", on_done=put)
         batch.put("b", b"v", on_done=put_in_another_thread)
     assert sorted(refused) == [
-        "a callback cannot wait for another request.",
-        "another thread is using this client.",
+        "a callback cannot wait for another request",
+        "another thread is using this client",
     ]
     assert not client.get("late").found
 
@@ -298,7 +298,7 @@ def test_a_batch_has_the_number_that_it_is_given_or_that_of_its_cluster(
     monkeypatch.setattr(batch_module, "IN_FLIGHT_PER_NODE", 100)
     assert client.batch().room == 300
     for impossible in (0, 65_537):
-        with pytest.raises(InvalidRequestError, match="in flight"):
+        with pytest.raises(InvalidRequestError, match="in_flight must be between"):
             client.batch(impossible)
 
 

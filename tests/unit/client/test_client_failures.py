@@ -78,7 +78,9 @@ def test_a_node_with_other_keys_is_noticed_at_once(cluster: ScriptedCluster) -> 
         node.stop()
         _, secret = zmq.curve_keypair()
         node.start(secret.decode())
-    with pytest.raises(ClusterUnreachableError, match="refused the keys of this cluster"):
+    with pytest.raises(
+        ClusterUnreachableError, match="rejected this cluster's authentication keys"
+    ):
         cluster.client().get("k")
 
 
@@ -107,7 +109,7 @@ def test_nodes_that_accept_but_never_speak_are_passed_over(
 def test_a_put_that_was_never_sent_is_unreachable_and_not_indeterminate(
     cluster: ScriptedCluster,
 ) -> None:
-    told = "does not complete the connection"
+    told = "did not complete the handshake"
     with never_speaking(cluster, *NAMES), pytest.raises(ClusterUnreachableError, match=told):
         cluster.client().put("k", b"v", timeout_s=0.4)
 
@@ -117,7 +119,7 @@ def test_a_node_without_a_readable_key_is_passed_over(cluster: ScriptedCluster) 
         (cluster.keys_dir / f"{name}.key").unlink()
     client = cluster.client()
     assert client.put("k", b"v").coordinator == "n3"
-    with pytest.raises(ClusterUnreachableError, match="n1 has no readable key here"):
+    with pytest.raises(ClusterUnreachableError, match="n1 has no readable public key"):
         client.get("k", via="n1")
 
 
@@ -243,9 +245,9 @@ def test_no_attempt_of_a_put_outlives_its_share(left_s: float, skew_s: float, wr
 @pytest.mark.parametrize(
     ("deed", "options", "code", "hint"),
     [
-        ("put", {"value": b"v"}, 4, "putting it again is safe"),
-        ("put", {"value": b"v", "blind": True}, 4, "would stand beside it as a sibling"),
-        ("delete", {"blind": True}, 4, "would stand beside it as a sibling"),
+        ("put", {"value": b"v"}, 4, "it is safe to retry"),
+        ("put", {"value": b"v", "blind": True}, 4, "creates a sibling"),
+        ("delete", {"blind": True}, 4, "creates a sibling"),
         ("get", {}, 3, "kvctl status"),
     ],
 )

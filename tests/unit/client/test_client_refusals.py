@@ -103,7 +103,7 @@ def test_via_asks_exactly_this_node(cluster: ScriptedCluster) -> None:
 def test_via_a_node_that_is_down_is_an_error_and_no_failover(cluster: ScriptedCluster) -> None:
     cluster.nodes["n2"].stop()
     client = cluster.client()
-    with pytest.raises(ClusterUnreachableError, match="n2 could not be asked") as caught:
+    with pytest.raises(ClusterUnreachableError, match="cannot send the request: n2") as caught:
         client.put("k", b"v", via="n2")
     assert caught.value.hint
     assert not cluster.received(ClientPut)
@@ -176,10 +176,10 @@ def test_a_silent_node_is_avoided_until_it_answers_again(cluster: ScriptedCluste
 @pytest.mark.parametrize(
     ("answer", "told"),
     [
-        (lambda _: b"\x01\xc1garbage", "sent something that is not an answer"),
+        (lambda _: b"\x01\xc1garbage", "sent a malformed response"),
         (
             lambda replies: encode_frame([PutDone(replies[0].id, b"", 1, "n1", ())]),
-            "sent an answer of another kind",
+            "sent a response of the wrong type",
         ),
     ],
 )

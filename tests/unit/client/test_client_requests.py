@@ -80,9 +80,9 @@ def test_other_contradictions_are_refused(cluster: ScriptedCluster) -> None:
         client.get("k", mode="eventual")
     with pytest.raises(InvalidRequestError, match="async or blocking"):
         client.get("k", repair="never")
-    with pytest.raises(InvalidRequestError, match="cannot have a context"):
+    with pytest.raises(InvalidRequestError, match="cannot take a causal context"):
         client.put("k", b"v", context=context, blind=True)
-    with pytest.raises(InvalidRequestError, match="no node 'n9'"):
+    with pytest.raises(InvalidRequestError, match="unknown node 'n9'"):
         client.get("k", via="n9")
     with pytest.raises(InvalidRequestError, match="timeout"):
         client.get("k", timeout_s=0)
@@ -91,12 +91,15 @@ def test_other_contradictions_are_refused(cluster: ScriptedCluster) -> None:
 @pytest.mark.parametrize(
     ("ask", "told"),
     [
-        (lambda client: client.put("k", "v", context=b"AXLs"), "a context is text, not bytes"),
-        (lambda client: client.delete("k", context=5), "a context is text, not int"),
+        (
+            lambda client: client.put("k", "v", context=b"AXLs"),
+            "context must be a string, not bytes",
+        ),
+        (lambda client: client.delete("k", context=5), "context must be a string, not int"),
         (lambda client: client.get("k", timeout_s="5s"), "a number of seconds, not str"),
-        (lambda client: client.get("k", via=["n1"]), "the name of a node, not list"),
-        (lambda client: client.scan(limit=2.0), "a limit is a whole number, not float"),
-        (lambda client: client.batch("8"), "in_flight is a number, not str"),
+        (lambda client: client.get("k", via=["n1"]), "must be a node name, not list"),
+        (lambda client: client.scan(limit=2.0), "limit must be an integer, not float"),
+        (lambda client: client.batch("8"), "in_flight must be a number, not str"),
     ],
 )
 def test_an_option_of_a_wrong_type_is_named(
@@ -168,7 +171,7 @@ def test_a_quorum_is_set_on_every_node_that_answers(cluster: ScriptedCluster) ->
 
 def test_a_client_without_keys_is_told_so_before_it_connects(tmp_path: Path) -> None:
     config = ClusterConfig((NodeSpec("n1", client_port=1),), cluster_id=CLUSTER_ID)
-    with pytest.raises(ConfigError, match="cannot read the key"):
+    with pytest.raises(ConfigError, match="cannot read key file"):
         Client(config, tmp_path / "keys")
 
 

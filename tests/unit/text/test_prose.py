@@ -21,6 +21,11 @@ def test_no_row_breaks_a_word_or_a_command(width: int) -> None:
         assert any(command in row for row in rows)
 
 
+@pytest.mark.parametrize("span", ["`kvctl help exit codes`", "`kvctl why 'a ` b'`", "`node rm`"])
+def test_a_span_in_backticks_is_never_broken(span: str) -> None:
+    assert f"  ({span})," in rows_of(f"the node's log (see) ({span}), if it's there", 12)
+
+
 def test_what_fits_nowhere_has_a_row_of_its_own_and_wide_letters_count_twice() -> None:
     assert rows_of(f"a {'x' * 50} b", 20) == ["a", f"  {'x' * 50}", "  b"]
     assert rows_of("中文 中文 中文", 10) == ["中文 中文", "  中文"]

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from kvctl.cli.commands.data.versions import explain_read
+from kvctl.cli.commands.data.versions import dot_in_words, explain_read
 from kvctl.client import GetResult
+from kvctl.cluster.settings.guarantees.overlap import overlap
 from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored
@@ -29,32 +30,48 @@ STORED = {
     [
         ("get a:1", 0, "1", ""),
         ("get a:1 a:2", 0, "a:1\t1\na:2\tx\\ny\n", ""),
-        ("get a:1 nope a:2", 1, "a:1\t1\na:2\tx\\ny\n", "error: nope is not found.\n"),
-        ("get nope", 1, "", "error: nope is not found.\n"),
-        ("get two nope", 6, "", "error: two has 2 conflicting versions.\nhint: kvctl resolve two "),
-        ("get nope two", 6, "", "error: nope is not found.\nerror: two has"),
+        ("get a:1 nope a:2", 1, "a:1\t1\na:2\tx\\ny\n", "error: key 'nope' not found\n"),
+        ("get nope", 1, "", "error: key 'nope' not found\n"),
+        (
+            "get two nope",
+            6,
+            "",
+            "error: key 'two' has 2 conflicting versions\nhint: run `kvctl resolve two ",
+        ),
+        ("get nope two", 6, "", "error: key 'nope' not found\nerror: key 'two' has"),
         ("put k v", 0, "", ""),
-        ("put a:1 v --blind", 0, "", "warning: a:1 now has 2 versions.\n"),
+        ("put a:1 v --blind", 0, "", "warning: key 'a:1' now has 2 conflicting versions\n"),
         (
             "put k",
             2,
             "",
-            "error: there is no value.\nhint: kvctl put KEY VALUE, or kvctl put KEY -",
+            "error: missing argument VALUE\nhint: use `kvctl put KEY VALUE`, or `kvctl put KEY -`",
         ),
         ("del a:1", 0, "", ""),
         ("del nosuch", 0, "", ""),
-        ("rm n5", 0, "", "warning: n5 is a node, and no key.\nhint: kvctl node rm n5 removes it."),
+        (
+            "rm n5",
+            0,
+            "",
+            "warning: n5 is a node, but this command only deletes keys\n"
+            "hint: run `kvctl node rm n5`",
+        ),
         ("scan a:", 0, "a:1\t1\na:2\tx\\ny\n", ""),
-        ("scan t", 6, "two\n", "warning: two has 2 conflicting versions.\nerror: 1 key has"),
+        ("scan t", 6, "two\n", "warning: key 'two' has 2 conflicting versions\nerror: 1 key has"),
         ("scan t --keys-only", 0, "two\n", ""),
         ("scan b:", 0, "", ""),
         ("conflicts", 0, "gone\tn1:1=v\tn1:2=(deleted)\ntwo\tn1:1=alpha\tn1:2=beta\n", ""),
-        ("resolve two", 6, "n1:1\talpha\nn1:2\tbeta\n", "hint: kvctl resolve two --pick n1:1"),
-        ("resolve two --pick n9:1", 2, "", "error: two has no version n9:1.\nhint: it has n1:1,"),
-        ("resolve two --pick n1:1 --value x", 2, "", "error: --pick and --value contradict"),
-        ("resolve a:1 --value x", 0, "", "a:1 has one version; there is nothing to resolve."),
-        ("resolve nope --value x", 1, "", "error: nope is not found."),
-        ("resolve two --merge false", 1, "", "error: the merge command ended with 1; nothing was"),
+        ("resolve two", 6, "n1:1\talpha\nn1:2\tbeta\n", "hint: run `kvctl resolve two --pick n1:1"),
+        (
+            "resolve two --pick n9:1",
+            2,
+            "",
+            "error: key 'two' has no version 'n9:1'\nhint: pick one of these versions: n1:1,",
+        ),
+        ("resolve two --pick n1:1 --value x", 2, "", "error: --pick and --value cannot be"),
+        ("resolve a:1 --value x", 0, "", "key 'a:1' has only one version; nothing to resolve"),
+        ("resolve nope --value x", 1, "", "error: key 'nope' not found"),
+        ("resolve two --merge false", 1, "", "error: the merge command exited with code 1;"),
         ("resolve two --merge cat>&2", 1, "", '{"key":"two"'),
     ],
 )
@@ -73,14 +90,18 @@ def test_a_pipe_gets_data_on_stdout_and_all_else_on_stderr(
 @pytest.mark.parametrize(
     ("line", "told"),
     [
-        ("del nosuch", "there was nothing to delete: nosuch is not stored.\n"),
-        ("del user:*", "there was nothing to delete: user:* is not stored.\nhint: a key is no"),
-        ("get user:*", "error: user:* is not found.\nhint: a key is no pattern; kvctl scan user:"),
-        ("scan", "no key is stored.\n"),
-        ("scan a:", "no key begins with a:.\n"),
-        ("conflicts", "no key has siblings.\n"),
-        ("conflicts a:", "no key that begins with a: has siblings.\n"),
-        ("ls", "there is no cluster yet; kvctl up starts one.\n"),
+        ("del nosuch", "key 'nosuch' not found; nothing to delete\n"),
+        ("del user:*", "key 'user:*' not found; nothing to delete\nhint: wildcards"),
+        (
+            "get user:*",
+            "error: key 'user:*' not found\n"
+            "hint: wildcards are not supported; run `kvctl scan user:`",
+        ),
+        ("scan", "no keys found\n"),
+        ("scan a:", "no keys found with prefix 'a:'\n"),
+        ("conflicts", "no keys have siblings\n"),
+        ("conflicts a:", "no keys with prefix 'a:' have siblings\n"),
+        ("ls", "no clusters found; run `kvctl up` to create one\n"),
     ],
 )
 def test_a_person_is_told_what_a_script_sees_in_the_exit_code(
@@ -141,10 +162,32 @@ def test_a_put_names_the_owners_that_are_away_and_who_keeps_their_hints(
 ) -> None:
     store.away = {"n3": "n4", "n6": "n1", "n7": "n1"}
     told = kvctl("put", "k", "v", terminal=True).stderr
-    assert "n4 stands in for n3 and keeps a hint." in told
-    assert "n6, n7 are away; n1 is to keep a hint for them." in told
-    assert "n3 is away" not in told, "that has been said"
+    assert "fallback node n4 stored a hint for n3" in told
+    assert "n6, n7 are unreachable; n1 will store a hint for them" in told
+    assert "n3 is unreachable" not in told, "that has been said"
     assert kvctl("put", "k", "v", "-q", terminal=True).stderr == ""
+
+
+def test_conflicts_prints_a_table_on_a_terminal(
+    kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store.objects = {key: stored(*values) for key, values in STORED.items()}
+    table = kvctl("conflicts", "--no-color", terminal=True).text
+    header = ["KEY", "VERSION", "VALUE"]
+    gone = [["gone", "n1:1", "v"], ["gone", "n1:2", "(deleted)"]]
+    two = [["two", "n1:1", "alpha"], ["two", "n1:2", "beta"]]
+    assert "\t" not in table
+    assert [row.split() for row in table.splitlines()] == [header, *gone, *two]
+    assert kvctl("conflicts", "-o", "plain", terminal=True).text == kvctl("conflicts").text
+
+    monkeypatch.setattr("kvctl.cli.commands.data.conflicts.TABLE_ROWS_MAX", 2)
+    pages = kvctl("conflicts", "--no-color", terminal=True).text
+    assert [row.split() for row in pages.splitlines()] == [header, *gone, header, *two]
+
+
+@pytest.mark.parametrize("ordinal", ["1st", "2nd", "3rd", "4th", "11th", "22nd", "113th"])
+def test_a_version_is_described_by_its_ordinal(ordinal: str) -> None:
+    assert f" the {ordinal} write " in dot_in_words(f"n1:{ordinal[:-2]}")
 
 
 def test_lists_in_json_are_lines(kvctl: Command, store: FakeClient) -> None:
@@ -212,14 +255,14 @@ def test_explain_tells_who_answered_with_what() -> None:
     newest, none = {"version": [["n1", 2]], "current": True}, {"version": None, "current": False}
     away = {"unreachable": ["n3"], "silent": ["n3"]}
     assert explained(answers={"n1": newest, "n2": none}, **away) == [
-        "partition 7, owned by n1, n2, n3.",
-        "n1 asked them and waited for R=2 answers.",
+        "The key is in token range 7, replicated on n1, n2 and n3.",
+        "n1 coordinated the read and waited for R=2 responses.",
         "n3 could not be reached.",
-        "n1 answered with n1:2, the newest of the answers.",
-        "n2 answered with no copy.",
-        "the key was deleted: what they hold is a tombstone, which covers all before it.",
+        "n1 returned version {n1:2}, which is the newest among the responses.",
+        "n2 has no record of the key.",
+        "The key was deleted: a tombstone supersedes all earlier versions.",
     ]
-    assert explained(answers={"n1": none})[-1].startswith("none of them holds anything of the key")
+    assert explained(answers={"n1": none})[-1].startswith("No responding node has the key")
 
 
 def test_explain_tells_a_stand_in_from_an_owner_and_what_its_answer_is_worth() -> None:
@@ -227,8 +270,8 @@ def test_explain_tells_a_stand_in_from_an_owner_and_what_its_answer_is_worth() -
     answer, quorum = {"version": [["n1", 1]], "current": True}, QuorumConfig()
     stand_ins = {"n5": "n3", "n4": "n2"}
     told = " ".join(explained(quorum, answers={"n1": answer, "n5": answer}, stand_ins=stand_ins))
-    assert "n5, standing in for n3, answered with n1:1" in told
-    assert "it counts owners, and only n1 of them answered in time" in told
-    assert "whichever 2 of the 3 owners" not in told
+    assert "n5, the fallback node for n3, returned version {n1:1}" in told
+    assert "it counts primary replicas, and only n1 responded in time" in told
+    assert overlap(3, 2, 2, quorum.mode) not in told
     told = " ".join(explained(quorum, answers={"n1": answer, "n2": answer}, stand_ins=stand_ins))
-    assert "whichever 2 of the 3 owners" in told
+    assert overlap(3, 2, 2, quorum.mode) in told

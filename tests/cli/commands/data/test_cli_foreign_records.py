@@ -27,16 +27,15 @@ def test_one_record_that_cannot_be_read_is_one_refusal(kvctl: Command, store: Fa
     outcome = kvctl("load", stdin=lines)
     assert outcome.code == 1
     *refusals, hint, mend, summary = outcome.stderr.splitlines()
-    assert hint == 'hint: a record is {"key": "...", "value": "..."}.'
+    assert hint == 'hint: write each record as {"key": "...", "value": "..."}'
     assert mend.startswith("hint: iconv -f WINDOWS-1252 -t UTF-8 FILE | kvctl load")
     assert refusals == [
-        "line 2: this is not a record: it is nested too deeply.",
-        "line 3: this is not a record: Expected `object`, got `array`.",
-        "line 4: this is not a record: a text in it holds half of a surrogate pair, which is no "
-        "character.",
-        "line 5: this is not a record: it is not UTF-8: byte 0xff.",
+        "line 2: invalid record: the input is nested too deeply",
+        "line 3: invalid record: Expected `object`, got `array`",
+        "line 4: invalid record: a string contains an unpaired Unicode surrogate",
+        "line 5: invalid record: invalid UTF-8 (byte 0xff)",
     ]
-    assert "4 refused" in summary
+    assert "4 rejected" in summary
     assert store.objects.keys() == {"a", "pair", "z"}
 
 
@@ -77,9 +76,9 @@ def test_a_file_of_records_in_another_form_is_refused_with_the_command_that_mend
 @pytest.mark.parametrize(
     ("content", "what", "way"),
     [
-        (b"\x1f\x8b\x08\0\n", "compressed with gzip, not UTF-8 text", "gzip -dc "),
-        (b"PK\x03\x04\n", "a zip archive, not UTF-8 text", "unzip -p "),
-        (b"key,value\r\n", "a table, not JSON", "python3 -c "),
+        (b"\x1f\x8b\x08\0\n", "is compressed with gzip, not UTF-8 text", "gzip -dc "),
+        (b"PK\x03\x04\n", "is a zip archive, not UTF-8 text", "unzip -p "),
+        (b"key,value\r\n", "looks like CSV or TSV, not JSON", "python3 -c "),
     ],
 )
 def test_a_file_that_is_no_json_at_all_is_one_sentence_and_the_way_to_load_it(
@@ -92,7 +91,7 @@ def test_a_file_that_is_no_json_at_all_is_one_sentence_and_the_way_to_load_it(
         (kvctl("load", stdin=content * 100), ""),
     ):
         told, hint = outcome.stderr.splitlines()
-        assert (outcome.code, told) == (2, f"error: the records are {what}.")
+        assert (outcome.code, told) == (2, f"error: the input {what}")
         assert hint.startswith(f"hint: {way}") and f"{named} | kvctl load" in hint
     assert store.objects == {}
 

@@ -52,7 +52,7 @@ def test_what_was_dumped_has_the_promised_fields_and_loads_siblings_included(
     store.objects["gone"] = stored(None)
     before = {key: store.get(key).to_json() for key in "abc"}
     dumped = kvctl("dump")
-    assert dumped.stderr == "3 records written.\n"
+    assert dumped.stderr == "exported 3 records\n"
     a, b, c = dumped.lines
     assert a == {"key": "a", "value": "text", "enc": "utf-8"}
     assert b == {"key": "b", "value": "/w==", "enc": "base64"}
@@ -112,18 +112,18 @@ def test_load_names_refused_records_goes_on_and_exits_with_1(
     outcome = kvctl("load", str(file))
     assert outcome.code == 1
     lines = outcome.stderr.splitlines()
-    assert lines[0].startswith("line 3: this is not a record")
+    assert lines[0].startswith("line 3: invalid record")
     assert sorted(lines[1:8]) == [
         "line 10 (k): the key would have 5 siblings.",
         "line 4 (down): too few replicas.",
         "line 5 (big): the value is too large.",
-        "line 6 (none): the record has no value.",
-        "line 7 (both): the record has a value and siblings: which counts?",
-        "line 8 (bad): the value is not base64.",
+        "line 6 (none): the record has no value",
+        "line 7 (both): a record cannot have both a value and siblings",
+        "line 8 (bad): the value is not valid base64",
         f"line 9 (k): the value has {VALUE_BYTES_MAX + 1} bytes.",
     ]
-    assert lines[-2].startswith("2 records loaded in") and lines[-2].endswith("8 refused.")
-    assert "'ttl' of some records is not known" in lines[-1] and "found" not in lines[-1]
+    assert lines[-2].startswith("2 records loaded in") and lines[-2].endswith("8 rejected")
+    assert "unknown field 'ttl'" in lines[-1] and "found" not in lines[-1]
     assert store.objects.keys() == {"a", "z"}
 
     as_json = kvctl("load", "-o", "json", stdin=records("a", "down"))
@@ -141,10 +141,10 @@ def test_refusals_beyond_twenty_are_counted_and_not_printed(
     assert outcome.code == 1
     *named, summary = [line for line in outcome.stderr.splitlines() if "hint: " not in line[:6]]
     assert len(named) == REFUSALS_NAMED_MAX
-    assert "100 refused" in summary and summary.endswith("of which 180 are not named.")
+    assert "100 rejected" in summary and summary.endswith("180 errors not shown")
     few = kvctl("load", *options, stdin=b"nonsense\n" * REFUSALS_NAMED_MAX)
-    assert few.stderr.count("this is not a record") == REFUSALS_NAMED_MAX
-    assert "not named" not in few.stderr
+    assert few.stderr.count("invalid record") == REFUSALS_NAMED_MAX
+    assert "not shown" not in few.stderr
 
 
 def test_a_write_of_unknown_fate_alone_gives_exit_code_4(kvctl: Command, store: FakeClient) -> None:
@@ -166,7 +166,7 @@ def test_load_stops_when_no_node_answers_any_more(kvctl: Command, store: FakeCli
     assert outcome.code == 4
     assert outcome.document.items() >= {"loaded": 1, "refused": 1, "indeterminate": 3}.items()
     assert outcome.stderr.count("no answer in time") == 1  # said once, not for each record
-    assert "3 records may have been stored" in outcome.stderr
+    assert "3 records may or may not have been stored" in outcome.stderr
 
 
 def test_load_stops_when_the_nodes_are_there_and_acknowledge_nothing(
@@ -177,19 +177,21 @@ def test_load_stops_when_the_nodes_are_there_and_acknowledge_nothing(
     store.failures.update(dict.fromkeys(keys[1:], IndeterminateError("no answer in time.")))
     outcome = kvctl("load", "--in-flight", "2", stdin=records(*keys))
     assert outcome.code == 4
-    assert "no write is acknowledged any more; 13 records may have been stored." in outcome.stderr
+    assert "stopped acknowledging writes; 13 records may or may not have" in outcome.stderr
     assert len(store.of("put")) == 14
 
     del store.failures["k9"]
     outcome = kvctl("load", "--in-flight", "2", stdin=records(*keys[:20]))
-    assert "any more" not in outcome.stderr  # one answer in between shows that they live
+    assert (
+        "stopped acknowledging" not in outcome.stderr
+    )  # one answer in between shows that they live
 
 
 @pytest.mark.parametrize(
     ("refused", "code", "told", "sent"),
     [
         (b"a", 1, "line 1 (k): 1 of W=2 replicas can be reached.", [b"a"]),
-        (b"b", 4, "line 1 (k): only 1 of its 3 versions were stored: 1 of W=2", [b"a", b"b"]),
+        (b"b", 4, "line 1 (k): stored only 1 of the record's 3 siblings: 1 of W=2", [b"a", b"b"]),
     ],
 )
 def test_siblings_are_restored_by_one_overwrite_and_others_that_join_it(
@@ -226,11 +228,11 @@ def test_a_w_above_n_is_a_usage_error_before_any_record(kvctl: Command, store: F
 @pytest.mark.parametrize(
     ("text", "told"),
     [
-        ("[R,\nR", "line 1: the array that begins here has no closing ]"),
-        ("[R]\n[\nR,\nR,\n", "line 2: the array that begins here has no closing ]"),
-        ("[R,\n[R]", "line 1: the array that begins here has no closing ]"),
-        ('[R,R,\n{"key":"k', "line 2: this is not a record"),
-        ("[R,R,\n7]", "line 2: this is not a record"),
+        ("[R,\nR", "line 1: the array that starts on this line has no closing ]"),
+        ("[R]\n[\nR,\nR,\n", "line 2: the array that starts on this line has no closing ]"),
+        ("[R,\n[R]", "line 1: the array that starts on this line has no closing ]"),
+        ('[R,R,\n{"key":"k', "line 2: invalid record"),
+        ("[R,R,\n7]", "line 2: invalid record"),
     ],
 )
 def test_of_an_array_that_is_cut_off_the_records_are_stored_and_that_is_said_once(
@@ -238,7 +240,7 @@ def test_of_an_array_that_is_cut_off_the_records_are_stored_and_that_is_said_onc
 ) -> None:
     outcome = kvctl("load", stdin=text.encode().replace(b"R", records("k").strip()))
     assert outcome.code == 1 and outcome.stderr.startswith(told)
-    assert "1 refused" in outcome.stderr and len(store.of("put")) == text.count("R")
+    assert "1 rejected" in outcome.stderr and len(store.of("put")) == text.count("R")
 
 
 def test_a_file_that_cannot_be_read_is_a_usage_error(kvctl: Command) -> None:
