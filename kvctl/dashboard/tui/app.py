@@ -80,13 +80,15 @@ class KvctlApp(ActingApp):
 
     def action_renamed(self, before: str, now: str, what: str) -> None:
         """Name the key that does what this one did in the release before."""
-        self.notify_line(f"{before} is {now} now: it {what}.", DIM)
+        self.notify_line(f"{before} has been remapped; press {now} to {what}", DIM)
 
     def action_tell_of_k(self) -> None:
         """Say once that k, which moves up, no longer kills."""
         if not self._is_told_of_k and not self.is_read_only:
             self._is_told_of_k = True
-            self.notify_line("k moves up now, as j moves down; K kills.", DIM)
+            self.notify_line(
+                "k has been remapped to move the cursor up; press K to kill a node", DIM
+            )
         raise SkipAction
 
     # ------------------------------------------------------------ looking
@@ -113,7 +115,7 @@ class KvctlApp(ActingApp):
         """Show what is under the cursor in full, and what can be done with it."""
         menu = None if self.scene is None else self.page.menu(self.scene)
         if menu is None:
-            self.notify_line("there is nothing to open here.", DIM)
+            self.notify_line("nothing is selected", DIM)
             return
         allowed = [one for one in menu.choices if not (one.acts and self.is_read_only)]
         dialog = MenuDialog(menu._replace(choices=allowed), self.cluster_option)
@@ -134,7 +136,7 @@ class KvctlApp(ActingApp):
     def action_export_screen(self) -> None:
         """Write the screen as an SVG file into the working directory."""
         if self.is_web:
-            self.notify_line("files are written by the dashboard in a terminal only.", DIM)
+            self.notify_line("the web dashboard cannot save files", DIM)
             return
         try:
             svg = without_outside_fonts(self.export_screenshot(title="kvctl"))
@@ -142,7 +144,7 @@ class KvctlApp(ActingApp):
         except StoreError as error:
             self.notify_line(error.message, BAD, error.hint)
         else:
-            self.notify_line(f"written to {name}.", OK)
+            self.notify_line(f"saved screenshot to {name}", OK)
 
     def action_filter(self) -> None:
         """Ask for a text, and show only rows of this page that contain it, while it is typed."""
@@ -166,7 +168,7 @@ class KvctlApp(ActingApp):
     def action_walk(self) -> None:
         """Ask for a key and show its owners."""
         self._leave_dialog()
-        self.query_one(PromptLine).ask("walk the key: ", self.action_walk_key)
+        self.query_one(PromptLine).ask("locate key: ", self.action_walk_key)
 
     def action_walk_key(self, key: str) -> None:
         """Show the owners of a key."""
@@ -195,7 +197,7 @@ class KvctlApp(ActingApp):
 
     def action_command_palette(self) -> None:
         if not isinstance(self.screen, CommandPalette):
-            self.push_screen(CommandPalette(placeholder="type what to do"))
+            self.push_screen(CommandPalette(placeholder="search pages and commands"))
 
     def get_system_commands(self, screen: Screen[Any]) -> Iterable[SystemCommand]:
         """The content of the command palette: every page and every command."""

@@ -24,6 +24,7 @@ IN_A_SHELL = frozenset(
     )
 )
 """The commands of `kvctl` that have nothing of their kind here."""
+_SEE_HELP = "type `:help` to list the commands"
 
 
 def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Meaning:
@@ -31,22 +32,23 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Meaning
     try:
         words = words_of(text)
     except ValueError as error:
-        raise InvalidRequestError("a quotation mark is missing.") from error
+        raise InvalidRequestError("unmatched quotation mark") from error
     if words and words[0] == "kvctl":
         words = _without_cluster(words[1:], view)
     if not words:
-        raise InvalidRequestError("type a command.", hint="help lists them.")
+        raise InvalidRequestError("missing command", hint=_SEE_HELP)
     name, *arguments = words
     if name in pages and not (name in COMMANDS and arguments):
         return f"app.show_page('{name}')"
     if name in IN_A_SHELL:
         raise InvalidRequestError(
-            f"{name} works in a shell only.", hint=f"{command_line(words)} does it there."
+            f"`{name}` is not available in the dashboard",
+            hint=f"run `{command_line(words) or f'kvctl {name}'}` in a shell",
         )
     if name not in COMMANDS:
         raise InvalidRequestError(
-            f"there is no command {name!r}.",
-            hint=did_you_mean(name, [*COMMANDS, *pages]) or "help lists them.",
+            f"unknown command {name!r}",
+            hint=did_you_mean(name, [*COMMANDS, *pages]) or _SEE_HELP,
         )
     if "--" in arguments:
         # Only arguments follow it, and here it has no other meaning.
@@ -84,5 +86,7 @@ def _without_cluster(words: list[str], view: ClusterView) -> list[str]:
     if words[:1] != ["-c"]:
         return words
     if words[1:2] != [view.cluster]:
-        raise InvalidRequestError(f"this dashboard watches {view.cluster}, no other cluster.")
+        raise InvalidRequestError(
+            f"this dashboard can only run commands on cluster {view.cluster!r}"
+        )
     return words[2:]

@@ -47,12 +47,12 @@ REPLAY_KEYS = (
     Key("space", "pause"),
 )
 _RENAMED = (
-    ("x", "X", "cuts the network"),
-    ("u", "U", "undoes the last change"),
-    ("r", "R", "restarts or starts a node"),
-    ("p", "P", "pauses a node or lets it go on"),
-    ("a", "A", "adds a node"),
-    ("h", "in the menu of the page hints (Enter)", "holds or releases all hints"),
+    ("x", "X", "partition the network"),
+    ("u", "U", "undo the last change"),
+    ("r", "R", "restart or start a node"),
+    ("p", "P", "pause or resume a node"),
+    ("a", "A", "add a node"),
+    ("h", "Enter on the hints page", "pause or resume hint delivery"),
 )
 """Keys of version 0.2 that act by another name now. Drop them, and
 `tell_of_k`, after the next version."""

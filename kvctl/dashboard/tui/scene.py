@@ -86,4 +86,4 @@ class Scene:
         recording has nothing of its kind."""
         if in_replay and self.kind is FeedKind.REPLAY:
             return in_replay
-        return f"nothing matches {self.filter}" if self.filter else sentence
+        return f"no matches for '{self.filter}'" if self.filter else sentence

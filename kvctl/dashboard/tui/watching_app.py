@@ -219,7 +219,9 @@ class WatchingApp(App[None]):
             end_without_server()
         self.page.focus_first()
         if self._replay is not None and self._replay.recording.is_cut_off:
-            self.notify_line("the recording was cut off: it ends early.", WARN, stays=True)
+            self.notify_line(
+                "the recording is truncated; the replay will end early", WARN, stays=True
+            )
         self.call_after_refresh(self.paint)
 
     def on_resize(self) -> None:
@@ -272,11 +274,11 @@ class WatchingApp(App[None]):
         others = other_versions(self.view)
         if others.keys() - self._told_versions:
             self._told_versions |= others.keys()
-            sentence = f"{still_run(others)}."
+            sentence = still_run(others)
             self.notify_line(sentence, WARN, command=("restart", "--all"), stays=True)
         elif self._told_versions and not others:
             self._told_versions = set()
-            self.notify_line(f"no node runs another version than {VERSION} now.", OK)
+            self.notify_line(f"no nodes are running a version other than {VERSION}", OK)
 
     def on_another_cluster(self) -> None:
         """Start again: the cluster was purged, and a new one has its name."""
@@ -284,7 +286,7 @@ class WatchingApp(App[None]):
         for page in self.query(Page):
             page.forget()
         name = self.view.cluster
-        self.notify_line(f"this is a new cluster {name}; what was known of the old one is gone.")
+        self.notify_line(f"cluster {name!r} was recreated; cleared the dashboard's history")
 
     def replace(self, view: ClusterView) -> None:
         """Use the view after a jump in a replay."""
@@ -302,7 +304,7 @@ class WatchingApp(App[None]):
         """Freeze or unfreeze the picture. A replay is paused or resumed."""
         if self._replay is not None:
             self._replay.paused = not self._replay.paused
-            self.notify_line("the replay is paused." if self._replay.paused else "it continues.")
+            self.notify_line("replay paused" if self._replay.paused else "replay resumed")
         else:
             self.frozen = self.view if self.frozen is None else None
             self._waiting = 0

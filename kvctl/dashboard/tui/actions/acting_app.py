@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 ASK_AGAIN_S = 0.1
 """Time between attempts to ask somebody who is typing."""
 UNDO_MAX = 50
-FIRST_STEPS = "press K to kill a node, X to cut the network, U to undo it, ? for help"
+FIRST_STEPS = "press K to kill a node, X to partition the network, U to undo, ? for help"
 _INSTEAD: dict[tuple[str, ProcessWord | None], str] = {
     ("pause", ProcessWord.PAUSED): "resume",
     ("restart", ProcessWord.DEAD): "start",
@@ -87,7 +87,7 @@ class ActingApp(WatchingApp):
     def action_partition(self) -> None:
         """Plan a partition. A read-only dashboard still shows its effects."""
         if not self.view.nodes:
-            self.notify_line("no node is known yet.", DIM)
+            self.notify_line("no nodes discovered yet", DIM)
             return
 
         def on_command(words: Sequence[str] | None) -> None:
@@ -116,11 +116,13 @@ class ActingApp(WatchingApp):
             if self.is_read_only:
                 self._say_read_only()
             else:
-                self.notify_line("select a node first.", DIM)
+                self.notify_line("select a node first", DIM)
             return
         if table is not None and table.has_strayed and not self.is_read_only:
             table.has_strayed = False
-            self.notify_line(f"the cursor moved by itself, to {name}: press again.", WARN)
+            self.notify_line(
+                f"the selection moved to {name}", WARN, "press the key again to confirm"
+            )
             return
         if command in ("pause", "restart") and self._is_under_way():
             return
@@ -132,32 +134,31 @@ class ActingApp(WatchingApp):
             self._say_read_only()
         elif not self._is_under_way():
             if not self._changes:
-                self.notify_line("there is nothing to undo.", DIM)
+                self.notify_line("nothing to undo", DIM)
                 return
             action, done = self._changes[-1]
             if done.undo is not None:
                 self.do(done.undo, undoes=True)
                 return
             self._changes.pop()
-            hint = "U again undoes what was done before it." if self._changes else ""
-            sentence = f"the last change cannot be undone: {done.final}."
+            hint = "press U again to undo the change before it" if self._changes else ""
+            sentence = f"cannot undo the last change: {done.final}"
             self.notify_line(sentence, DIM, hint, action.words)
 
     def _is_under_way(self) -> bool:
         """Whether an action is not finished, which is then said. What a key does that turns
         something round is known only after it."""
         if self._under_way:
-            self.notify_line("the last action is still under way.", DIM)
+            self.notify_line("the previous action is still in progress", DIM)
         return self._under_way > 0
 
     def _say_read_only(self, action: Action | None = None) -> None:
         if self._replay is not None:
-            self.notify_line("a replay is read-only: it shows what was.", DIM)
+            self.notify_line("actions are disabled during a replay", DIM)
         else:
             words = () if action is None else action.words
-            self.notify_line(
-                "this dashboard is read-only.", DIM, "does it." if words else "", words
-            )
+            hint = "run this command in a shell" if words else ""
+            self.notify_line("this dashboard is read-only", DIM, hint, words)
 
     def act(self, *words: str) -> None:
         """Do what a command means."""
@@ -182,11 +183,11 @@ class ActingApp(WatchingApp):
 
         def on_answer(answer: bool | None) -> None:
             if not answer:
-                self.notify_line("not done.", DIM, command=action.words)
+                self.notify_line("canceled", DIM, command=action.words)
                 return
             if undoes:
                 self._changes.pop()
-            self.notify_line("under way ...", DIM, command=action.words, stays=True)
+            self.notify_line("in progress...", DIM, command=action.words, stays=True)
             self._under_way += 1
             self.run_worker(self._carry_out(action, is_undo=undoes))
 
@@ -234,7 +235,7 @@ class ActingApp(WatchingApp):
             self.notify_line(done.sentence, DIM, command=action.words)
             self.do(done.then)
         else:
-            hint = "U undoes it" if done.undo is not None and not is_undo else ""
+            hint = "press U to undo" if done.undo is not None and not is_undo else ""
             self.notify_line(done.sentence, OK, hint, action.words)
             self.paint()
 

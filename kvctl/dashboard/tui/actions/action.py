@@ -79,7 +79,9 @@ def consequences(after: ClusterOutlook) -> list[str]:
     """What would still work after an action, on each side."""
     total, lines = after.partitions, []
     if after.no_write:
-        lines.append(f"{after.no_write} of {total} ranges would be without a write quorum.")
+        lines.append(f"{after.no_write} of {total} ranges would have no write quorum.")
     if after.no_read:
-        lines.append(f"{after.no_read} of {total} ranges could not be read for sure.")
-    return lines + ([describe_side(side) for side in after.sides] or ["No node would be left."])
+        lines.append(f"{after.no_read} of {total} ranges would have no read quorum.")
+    return lines + (
+        [describe_side(side) for side in after.sides] or ["No nodes would be available."]
+    )

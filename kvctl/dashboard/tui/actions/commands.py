@@ -57,7 +57,9 @@ def meaning(view: ClusterView, name: str, *words: str) -> Meaning:
 
 
 def _misused(name: str) -> InvalidRequestError:
-    return InvalidRequestError(f"{name} is used in another way here.", hint=COMMANDS[name].usage)
+    return InvalidRequestError(
+        f"invalid arguments for `{name}`", hint=f"usage: {COMMANDS[name].usage}"
+    )
 
 
 # ---------------------------------------------------------------- nodes
@@ -75,12 +77,12 @@ def _nodes(view: ClusterView, words: Sequence[str]) -> list[str]:
 
 
 _ON_NODES = {
-    "kill": ("SIGKILL nodes", "killed", "start", ProcessWord.DEAD),
+    "kill": ("kill nodes (SIGKILL)", "killed", "start", ProcessWord.DEAD),
     "start": ("start nodes", "started", "kill", ProcessWord.RUNNING),
-    "stop": ("stop nodes cleanly", "stopped", "start", ProcessWord.STOPPED),
-    "pause": ("SIGSTOP nodes", "paused", "resume", ProcessWord.PAUSED),
-    "resume": ("SIGCONT nodes", "resumed", "pause", ProcessWord.RUNNING),
-    "restart": ("stop and start", "restarted", "", ProcessWord.RUNNING),
+    "stop": ("stop nodes gracefully", "stopped", "start", ProcessWord.STOPPED),
+    "pause": ("pause nodes (SIGSTOP)", "paused", "resume", ProcessWord.PAUSED),
+    "resume": ("resume paused nodes (SIGCONT)", "resumed", "pause", ProcessWord.RUNNING),
+    "restart": ("restart nodes", "restarted", "", ProcessWord.RUNNING),
 }
 """Command → its summary, what was done then, the command that undoes it, and the state of the
 process after it."""
@@ -93,11 +95,11 @@ def _on_nodes(name: str, view: ClusterView, node: str, *more: str) -> Action:
     def perform(cluster: Cluster) -> ActionResult:
         changed = getattr(cluster, name)(*nodes, **({"wait": False} if name in STARTING else {}))
         if not changed:
-            return ActionResult("nothing to do.")
+            return ActionResult(f"no nodes to {name}")
         return ActionResult(
-            f"{listed_names(changed)} {'was' if len(changed) == 1 else 'were'} {done}.",
+            f"{done} {listed_names(changed)}",
             _on_nodes(back, view, *changed) if back else None,
-            final="" if back else "it runs as before",
+            final="" if back else "restarts are not reversible",
             processes=dict.fromkeys(changed, process),
         )
 
@@ -130,7 +132,7 @@ def _cut(command: str, view: ClusterView, *words: str, **options: bool) -> Actio
 
     def perform(cluster: Cluster) -> ActionResult:
         fault_id = getattr(cluster, command)(*words, **options)
-        return ActionResult(f"the links are cut (fault {fault_id}).", _heal(view, fault_id))
+        return ActionResult(f"partitioned the network (fault {fault_id})", _heal(view, fault_id))
 
     shown = command_words(command, words, [f"--{name}" for name in options])
     return Action(shown, perform, takes_links=frozenset(links))
@@ -151,9 +153,9 @@ def _heal(_: ClusterView, fault_id: str = "") -> Action:
     def perform(cluster: Cluster) -> ActionResult:
         lifted = len(cluster.heal(fault_id))
         if not lifted:
-            return ActionResult("no fault is in force.")
-        words = f"{counted(lifted, 'fault')} lifted."
-        return ActionResult(words, final="X cuts the network again")
+            return ActionResult("no active faults to heal")
+        words = f"healed {counted(lifted, 'fault')}"
+        return ActionResult(words, final="press X to create a new partition instead")
 
     return Action(command_words("heal", [fault_id] if fault_id else []), perform)
 
@@ -176,7 +178,7 @@ def _config(view: ClusterView, verb: str, setting: str, *more: str) -> Action:
     def perform(cluster: Cluster) -> ActionResult:
         cluster.set_quorum(**wanted)
         back = (f"r={before.r}", f"w={before.w}", f"mode={before.mode}")
-        return ActionResult(f"now {', '.join((setting, *more))}.", _config(view, "set", *back))
+        return ActionResult(f"set {', '.join((setting, *more))}", _config(view, "set", *back))
 
     words = command_words("config set", (setting, *more))
     return Action(words, perform, quorum=changed_live(view.cluster, before, wanted))
@@ -189,9 +191,11 @@ def _write(key: str, value: str | None) -> Action:
         with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
             result = write(client, key, None if value is None else value.encode("utf-8"))
         told = f"{words[0]} {brief_text(key)}: acknowledged by {', '.join(result.acked)}"
-        stand_ins = [f"{holder} for {primary}" for holder, primary in result.hinted.items()]
+        stand_ins = [
+            f"{holder} stored a hint for {primary}" for holder, primary in result.hinted.items()
+        ]
         told += f"; {', '.join(stand_ins)}" if stand_ins else ""
-        return ActionResult(f"{told}.", final="the store does not keep what was there before")
+        return ActionResult(told, final="the previous value is not retained")
 
     words = command_words("del", [key]) if value is None else command_words("put", [key, value])
     return Action(words, perform)
@@ -200,8 +204,8 @@ def _write(key: str, value: str | None) -> Action:
 def _put(_: ClusterView, key: str, value: str) -> Action:
     if value == "-":
         raise InvalidRequestError(
-            "- means standard input, which the dashboard cannot read.",
-            hint="kvctl put KEY - reads it.",
+            "the dashboard cannot read a value from standard input",
+            hint="run `kvctl put KEY -` in a shell",
         )
     return _write(key, value)
 
@@ -218,7 +222,7 @@ def _get(_: ClusterView, key: str) -> Action:
         else:
             shown = values[0].decode("utf-8", "backslashreplace")
         size = f" ({len(shown)} characters)" if len(shown) > BRIEF_WIDTH else ""
-        return ActionResult(f"{brief_text(key)}: {brief_text(shown)}{size}.")
+        return ActionResult(f"{brief_text(key)}: {brief_text(shown)}{size}")
 
     return Action(command_words("get", [key]), perform, only_reads=True)
 
@@ -233,8 +237,8 @@ def _hints(view: ClusterView, what: str) -> Action:
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.replicas.hold_hints(what == "hold")
-        done, back = ("held", "release") if what == "hold" else ("delivered again", "hold")
-        return ActionResult(f"hints are {done}.", _hints(view, back))
+        done, back = ("paused", "release") if what == "hold" else ("resumed", "hold")
+        return ActionResult(f"{done} hint delivery", _hints(view, back))
 
     return Action(command_words("hints", [what]), perform)
 
@@ -251,8 +255,8 @@ def _handoff(view: ClusterView, *nodes: str) -> Action:
 
     def perform(cluster: Cluster) -> ActionResult:
         count = cluster.replicas.push_hints(*holders).total
-        waits = f" Those for {listed_names(away)} wait for a connection." if away else ""
-        return ActionResult(f"{counted(count, 'hint')} to push.{waits}")
+        waits = f"; cannot deliver to {listed_names(away)} (unreachable)" if away else ""
+        return ActionResult(f"started handoff ({counted(count, 'hint')} pending){waits}")
 
     return Action(command_words("handoff", holders), perform)
 
@@ -265,7 +269,7 @@ def _merkle(view: ClusterView, *nodes: str) -> Action:
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.replicas.begin_comparison(*pair)
-        return ActionResult(f"{' and '.join(pair)} are being compared.")
+        return ActionResult(f"comparing the Merkle trees of {' and '.join(pair)}")
 
     return Action(command_words("merkle", pair), perform)
 
@@ -276,7 +280,7 @@ def _repair(view: ClusterView, *nodes: str) -> Action:
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.replicas.begin_repair(*chosen)
-        return ActionResult(f"{', '.join(chosen) or 'every pair'} is being repaired.")
+        return ActionResult(f"started anti-entropy repair of {', '.join(chosen) or 'all nodes'}")
 
     return Action(command_words("repair", chosen), perform)
 
@@ -286,7 +290,7 @@ def _repair(view: ClusterView, *nodes: str) -> Action:
 
 def _on_page(name: str, page: str) -> Command:
     """A command of `kvctl` that only shows something, which a page does here."""
-    return Command(name, f"the page {page}", lambda view, *_: f"app.show_page('{page}')")
+    return Command(name, f"open the {page} page", lambda view, *_: f"app.show_page('{page}')")
 
 
 def _logs(view: ClusterView, node: str) -> str:
@@ -301,29 +305,34 @@ COMMANDS: dict[str, Command] = {
     },
     "node": Command(
         "node add",
-        "one more server; node rm NODE removes one",
+        "add a node (node rm NODE removes one)",
         _node,
         lambda view: ("add", "rm", *view.nodes),
     ),
-    "wipe": Command("wipe NODE", "destroy a node's disk", _wipe, _names),
+    "wipe": Command("wipe NODE", "delete all data on a node", _wipe, _names),
     "partition": Command(
-        "partition n1,n2 n3,n4", "cut the links between groups", partial(_cut, "partition"), _names
+        "partition n1,n2 n3,n4",
+        "partition the network into groups",
+        partial(_cut, "partition"),
+        _names,
     ),
-    "isolate": Command("isolate NODE...", "cut nodes off from all others", _isolate, _names),
-    "link": Command("link 'n1>n2' --drop", "cut single links", _link, lambda view: ["--drop"]),
-    "heal": Command("heal [ID]", "lift one fault, or all", _heal, lambda view: view.faults),
+    "isolate": Command("isolate NODE...", "isolate nodes from the rest", _isolate, _names),
+    "link": Command(
+        "link 'n1>n2' --drop", "drop messages on specific links", _link, lambda view: ["--drop"]
+    ),
+    "heal": Command("heal [ID]", "heal one fault or all faults", _heal, lambda view: view.faults),
     "hints": Command(
         "hints [hold|release]",
-        "stop or resume delivering hints",
+        "pause or resume hint delivery",
         _hints,
         lambda view: ("hold", "release"),
     ),
-    "handoff": Command("handoff [NODE...]", "push hints now", _handoff, _names),
-    "merkle": Command("merkle NODE NODE", "compare two nodes", _merkle, _names),
-    "repair": Command("repair [NODE...]", "make replicas equal", _repair, _names),
+    "handoff": Command("handoff [NODE...]", "deliver pending hints now", _handoff, _names),
+    "merkle": Command("merkle NODE NODE", "compare two nodes' Merkle trees", _merkle, _names),
+    "repair": Command("repair [NODE...]", "run anti-entropy repair", _repair, _names),
     "config": Command(
         "config set r=1 w=3 mode=strict",
-        "change the quorum, live",
+        "change R, W or the quorum mode",
         _config,
         lambda view: ("set", "r=", "w=", "mode=strict", "mode=sloppy"),
     ),
@@ -331,7 +340,7 @@ COMMANDS: dict[str, Command] = {
     "get": Command("get KEY", "read a key", _get),
     "del": Command("del KEY", "delete a key", lambda _, key: _write(key, None)),
     "where": Command(
-        "where KEY", "walk a key to its owners", lambda _, key: f"app.walk_key({key!r})"
+        "where KEY", "locate a key's replicas on the ring", lambda _, key: f"app.walk_key({key!r})"
     ),
     "status": _on_page("status", "nodes"),
     "ring": _on_page("ring", "overview"),
@@ -340,9 +349,9 @@ COMMANDS: dict[str, Command] = {
     "events": _on_page("events", "timeline"),
     "faults": _on_page("faults", "timeline"),
     "metrics": _on_page("metrics", "load"),
-    "logs": Command("logs [NODE]", "the log of a node, or of all", _logs, _names),
-    "help": Command("help", "keys and commands", lambda _: "app.help"),
-    "quit": Command("quit", "leave; the cluster goes on", lambda _: "app.quit"),
+    "logs": Command("logs [NODE]", "show the logs of one or all nodes", _logs, _names),
+    "help": Command("help", "list key bindings and commands", lambda _: "app.help"),
+    "quit": Command("quit", "quit; the cluster keeps running", lambda _: "app.quit"),
 }
 USAGES = tuple((command.usage, command.summary) for command in COMMANDS.values())
 """How each of them is typed, and what it does."""

@@ -37,13 +37,17 @@ def change_members(leaving: str = "", *, dc: str = "") -> Action:
             wanted = change(cluster)
             cluster.members.begin(wanted, version=plan.version)
             cluster.members.leave_going(wanted)
-            who = f"{leaving} hands over its data and leaves" if leaving else "a server joins"
-            back = "A adds a server again" if leaving else "D removes it again"
-            return ActionResult(f"{who}; partitions are moving.", final=back)
+            what = f"decommissioning {leaving}" if leaving else "adding a node"
+            back = (
+                "press A to add a node instead"
+                if leaving
+                else "press D to decommission the node instead"
+            )
+            return ActionResult(f"{what}; streaming data in the background", final=back)
 
         words = command_words(command, names, [*options, "--commit", plan.version])
         then = Action(words, carry_out, preview=_plan_lines(plan), typed=leaving)
-        return ActionResult("planned.", then=then)
+        return ActionResult("rebalance plan is ready", then=then)
 
     return Action(command_words(command, names, [*options, "--plan"]), plan)
 
@@ -53,13 +57,13 @@ def wipe(node: str) -> Action:
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.wipe(node, wait=False)
-        return ActionResult(f"{node} was wiped, and starts again, empty.", final="its data is gone")
+        return ActionResult(f"wiped {node}", final="wiped data is permanently deleted")
 
     return Action(
         command_words("wipe", [node]),
         perform,
         frozenset({node}),
-        preview=(f"All data of {node} is deleted. It comes back from the other replicas.",),
+        preview=(f"All data on {node} will be deleted, then rebuilt from the other replicas.",),
         typed=node,
     )
 
@@ -68,8 +72,9 @@ def _plan_lines(plan: PlanAnswer) -> tuple[str, ...]:
     """Who would own how much, and what has to move. Nodes with equal shares stand together."""
     alike: dict[str, list[str]] = {}
     for name, share in plan.shares.items():
-        alike.setdefault(f"{share.before:6.1%} becomes {share.after:6.1%}", []).append(name)
+        alike.setdefault(f"{share.before:6.1%} -> {share.after:6.1%}", []).append(name)
     named = {text: listed_names(names) for text, names in alike.items()}
     width = max(map(len, named.values()), default=0)
     shares = [f"{names:<{width}} {text}" for text, names in named.items()]
-    return (f"{plan.moves} replicas move, about {counted(plan.keys, 'key')}.", *shares)
+    moves = f"{counted(plan.moves, 'range replica')} will move (about {counted(plan.keys, 'key')})."
+    return (moves, "Ring ownership before and after:", *shares)

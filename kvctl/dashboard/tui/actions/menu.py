@@ -54,28 +54,28 @@ def node_choices(scene: Scene, name: str) -> list[Choice]:
     """First what only looks, last what cannot be undone."""
     node = scene.view.nodes[name]
     choices = [
-        Choice("d", "its details", f"app.show_node('nodes', {name!r})"),
-        Choice("l", "its log", f"app.show_node('logs', {name!r})"),
+        Choice("d", f"show details of {name}", f"app.show_node('nodes', {name!r})"),
+        Choice("l", f"show the log of {name}", f"app.show_node('logs', {name!r})"),
     ]
     if scene.conditions[name] is not Condition.UP:
-        choices.append(Choice("?", "why it is away, and since when", "app.help"))
+        choices.append(Choice("?", f"explain the state of {name}", "app.help"))
     if node.process in (ProcessWord.DEAD, ProcessWord.STOPPED):
-        choices.append(Choice("R", "start it", ("start", name)))
+        choices.append(Choice("R", f"start {name}", ("start", name)))
     elif node.process is ProcessWord.PAUSED:
-        choices.append(Choice("P", "let it go on", ("resume", name)))
-        choices.append(Choice("K", "kill it", ("kill", name)))
+        choices.append(Choice("P", f"resume {name}", ("resume", name)))
+        choices.append(Choice("K", f"kill {name}", ("kill", name)))
     else:
         choices += [
-            Choice("K", "kill it", ("kill", name)),
-            Choice("P", "pause it", ("pause", name)),
-            Choice("S", "stop it cleanly", ("stop", name)),
-            Choice("R", "restart it", ("restart", name)),
+            Choice("K", f"kill {name}", ("kill", name)),
+            Choice("P", f"pause {name}", ("pause", name)),
+            Choice("S", f"stop {name} gracefully", ("stop", name)),
+            Choice("R", f"restart {name}", ("restart", name)),
         ]
     return [
         *choices,
-        Choice("X", "cut it off from others", "app.partition"),
-        Choice("D", "remove it from the cluster", ("node", "rm", name)),
-        Choice("W", "wipe its disk", ("wipe", name)),
+        Choice("X", "partition the network", "app.partition"),
+        Choice("D", f"decommission {name}", ("node", "rm", name)),
+        Choice("W", f"wipe the disk of {name}", ("wipe", name)),
     ]
 
 
@@ -83,21 +83,24 @@ def operation_menu(operation: OperationSeen, scene: Scene) -> Menu:
     """A request in full, and its key."""
     ago = format_duration(max(1000, scene.now_ms - operation.at_ms) / 1000)
     told = [
-        f"{operation.coordinator} took it {ago} ago: {operation.outcome}, after "
-        f"{format_duration(operation.took_ms / 1000)}.",
-        f"Answers that counted: {listed_names(operation.answered) or 'none'}.",
+        f"{operation.coordinator} coordinated this request {ago} ago.",
+        f"Outcome: {operation.outcome}.",
+        f"Latency: {format_duration(operation.took_ms / 1000)}.",
+        f"Counted toward the quorum: {listed_names(operation.answered) or 'none'}.",
     ]
     if others := set(operation.asked).difference(operation.answered):
-        told.append(f"Asked, too, but not waited for: {listed_names(others)}.")
-    told += [f"{node} keeps it for {owner}." for node, owner in operation.hinted.items()]
+        told.append(f"Contacted, but not counted toward the quorum: {listed_names(others)}.")
+    told += [
+        f"{node} was the fallback node for {owner}." for node, owner in operation.hinted.items()
+    ]
     if operation.missing:
-        told.append(f"Away, without a stand-in: {listed_names(operation.missing)}.")
+        told.append(f"Unreachable, with no fallback node: {listed_names(operation.missing)}.")
     return Menu(f"{operation.op} {operation.key}", told, key_choices(operation.key))
 
 
 def key_choices(key: str) -> list[Choice]:
     """What can be asked about a key."""
     return [
-        Choice("w", "walk it to its owners", f"app.walk_key({key!r})"),
-        Choice("r", "read it", ("get", key)),
+        Choice("w", "locate the key on the ring", f"app.walk_key({key!r})"),
+        Choice("r", "read the key", ("get", key)),
     ]

@@ -50,8 +50,8 @@ def settle_versions(cluster: Cluster, key: str, shown: Sequence[Dot], choose: Ch
         found = client.get(key)
         if sorted(version.dot for version in found.siblings) != sorted(shown):
             raise ChangedMeanwhileError(
-                f"{key} has changed since it was shown; nothing was written.",
-                hint="look at its versions again, then choose.",
+                f"key {key!r} has changed since it was displayed; nothing was written",
+                hint="review the current siblings and try again",
             )
         values = {version.dot: version.value for version in found.siblings}
         result = write(client, key, choose(values), context=found.context)
@@ -68,7 +68,7 @@ def unsettle_versions(cluster: Cluster, key: str, settled: Settled) -> None:
     with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
         if client.get(key).context != settled.result.context:
             raise ChangedMeanwhileError(
-                f"{key} was written since it was settled; nothing was undone."
+                f"key {key!r} has changed since it was resolved; nothing was undone"
             )
         for value in others:
             write(client, key, value, blind=True)

@@ -28,7 +28,8 @@ if TYPE_CHECKING:
     from kvctl.cluster.cluster import Cluster
 
 PREVIEW_LINES_MAX = 12
-DROPS = "drops"
+DROPS = "drop"
+MERGED = "Merged value:"
 
 
 def take(conflict: KeyConflict, dot: Dot) -> Action:
@@ -39,8 +40,8 @@ def take(conflict: KeyConflict, dot: Dot) -> Action:
 
 
 def _verdict(version: VersionSeen, *, kept: bool) -> str:
-    value = "deleted" if version.value is None else brief_text(version.value)
-    return f"{'keeps' if kept else DROPS}  {version.dot[0]}:{version.dot[1]}  {value}"
+    value = "(deleted)" if version.value is None else brief_text(version.value)
+    return f"{'keep' if kept else DROPS}  {version.dot[0]}:{version.dot[1]}  {value}"
 
 
 def merge(conflict: KeyConflict) -> Action:
@@ -54,14 +55,14 @@ def merge(conflict: KeyConflict) -> Action:
         return joined_lines([value for _, value in sorted(values.items()) if value is not None])
 
     words: tuple[str, ...] = ()
-    preview = ["The joined lines of all versions are written."]
+    preview = ["The lines of all siblings will be merged into one value."]
     if all(version.is_whole_text for version in conflict.versions):
         text = joined_text(conflict)
         words = _resolve(conflict, "--value", text)
         lines = text.splitlines()
-        preview = [f"writes {brief_text(line)}" for line in lines[:PREVIEW_LINES_MAX]]
+        preview = [MERGED, *(f"  {brief_text(line)}" for line in lines[:PREVIEW_LINES_MAX])]
         if len(lines) > PREVIEW_LINES_MAX:
-            preview.append(f"and {len(lines) - PREVIEW_LINES_MAX} more lines")
+            preview.append(f"and {counted(len(lines) - PREVIEW_LINES_MAX, 'more line')}")
     return _settled(conflict, words, choose, preview)
 
 
@@ -88,16 +89,16 @@ def settle_each(parts: Mapping[str, Action]) -> Action:
     """Settle keys, each with its own action."""
     if len(parts) == 1:
         return next(iter(parts.values()))
-    preview = [f"{len(parts)} keys are settled:"]
+    preview = [f"{len(parts)} keys will be resolved:"]
     for key, action in list(parts.items())[:PREVIEW_LINES_MAX]:
-        writes = [line for line in action.preview if not line.startswith(DROPS)]
+        writes = [line.strip() for line in action.preview if not line.startswith((DROPS, MERGED))]
         preview.append(f"{brief_text(key)}  {brief_text(', '.join(writes))}")
     if len(parts) > PREVIEW_LINES_MAX:
         preview.append(f"and {counted(len(parts) - PREVIEW_LINES_MAX, 'more key')}")
-    return _each(list(parts.values()), "keys are settled", preview)
+    return _each(list(parts.values()), "resolved", preview)
 
 
-def _each(parts: Sequence[Action], told: str, preview: Sequence[str] = ()) -> Action:
+def _each(parts: Sequence[Action], verb: str, preview: Sequence[str] = ()) -> Action:
     """The same for many keys. Those that changed since a person saw them are left alone. If one
     fails, the later ones are not begun, and the earlier ones can be undone."""
 
@@ -112,14 +113,14 @@ def _each(parts: Sequence[Action], told: str, preview: Sequence[str] = ()) -> Ac
             except StoreError as error:
                 if not done:
                     raise
-                problem = f" {error.message}"
+                problem = f"; {error.message}"
                 break
-        sentence = f"{len(done)} of {len(parts)} {told}.{problem}"
+        sentence = f"{verb} {len(done)} of {counted(len(parts), 'key')}"
         if changed:
-            sentence += f" {changed} had changed meanwhile, and were left alone."
+            sentence += f"; skipped {changed} that changed in the meantime"
         undos = [one.undo for one in done if one.undo is not None]
-        undo = _each(undos, "keys have their versions again") if undos else None
-        return ActionResult(sentence, undo)
+        undo = _each(undos, "restored the siblings of") if undos else None
+        return ActionResult(sentence + problem, undo)
 
     return Action((), perform, preview=tuple(preview))
 
@@ -139,10 +140,10 @@ def _settled(
 
         def undo(cluster: Cluster) -> ActionResult:
             unsettle_versions(cluster, conflict.key, settled)
-            return ActionResult(f"{key} has its {len(settled.replaced)} versions again.")
+            return ActionResult(f"restored {len(settled.replaced)} siblings of {key}")
 
         # No single command can undo it.
         holders = ", ".join(settled.result.acked)
-        return ActionResult(f"{key} is settled: {holders} have it.", Action((), undo))
+        return ActionResult(f"resolved {key} (acknowledged by {holders})", Action((), undo))
 
     return Action(words, perform, preview=tuple(preview))

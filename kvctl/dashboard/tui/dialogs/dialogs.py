@@ -42,7 +42,7 @@ class ConfirmDialog(Dialog[bool]):
     """
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("escape,n", "dismiss(False)", "cancel"),
-        Binding("y", "agree", "do it"),
+        Binding("y", "agree", "confirm"),
         Binding("left,right", "app.focus_next", "other button", show=False),
     ]
 
@@ -70,13 +70,13 @@ class ConfirmDialog(Dialog[bool]):
                 yield WrappedText(*self._command, id="question")
             yield WrappedText(*self._lines, id="consequences")
             if self._typed:
-                yield Field(placeholder=f"type {steady(self._typed)} to agree", id="typed")
+                yield Field(placeholder=f"type {steady(self._typed)} to confirm", id="typed")
             else:
-                keys = linked(("y", "does it"), ("n", "leaves everything as it is"))
+                keys = linked(("y", "confirm"), ("n", "cancel"))
                 yield WrappedText(keys, id="question-keys")
             with Horizontal():
                 yield Button("Cancel", id="cancel")
-                yield Button("Do it", id="yes", variant="warning", disabled=bool(self._typed))
+                yield Button("Confirm", id="yes", variant="warning", disabled=bool(self._typed))
 
     def on_mount(self) -> None:
         """Focus Cancel if the action takes something away, so that Enter does no harm."""
@@ -160,7 +160,7 @@ class MenuDialog(Dialog[Choice | None]):
             with VerticalScroll(id="whole", can_focus=not choices):
                 yield WrappedText(*self._menu.lines)
             if choices:
-                yield WrappedText(Text(f"{'KEY':<36} THE SAME AS", "bold"))
+                yield WrappedText(Text(f"{'KEY':<5}{'ACTION':<32}COMMAND", "bold"))
                 yield Choices(*map(self._line, choices), compact=True)
 
     def _line(self, choice: Choice) -> Text:
@@ -169,7 +169,7 @@ class MenuDialog(Dialog[Choice | None]):
         command = command_line(words, self._cluster)
         if width_of(command) > CHOICE_COMMAND_WIDTH:
             command = ""  # a part of it may be another command
-        what = (f"{choice.what:<32}", WARN if choice.acts else "")
+        what = (f"{steady(choice.what):<31} ", WARN if choice.acts else "")
         return Text.assemble((f"{choice.key:<5}", "bold"), what, (steady(command), DIM))
 
     def on_option_list_option_selected(self, event: OptionList.OptionSelected) -> None:

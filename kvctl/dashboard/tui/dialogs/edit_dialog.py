@@ -31,8 +31,8 @@ from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
 from kvctl.output.text.cells import cut_middle, steady
 
 KEY_WIDTH_MAX = 48
-WAYS_OUT = linked(("ctrl+s", "writes it"), ("escape", "leaves everything as it is"))
-IN_CODES = r"characters an editor cannot hold are codes here, such as \r or \x1b; \\ is a backslash"
+WAYS_OUT = linked(("ctrl+s", "save"), ("escape", "cancel"))
+IN_CODES = r"Special characters are escaped, as in \r or \x1b. Type \\ for a backslash."
 
 
 _ESCAPE = re.compile(
@@ -73,7 +73,9 @@ def _character(match: re.Match[str]) -> str:
         character.encode("utf-8")
     except (StopIteration, ValueError, OverflowError) as error:
         after = match.string[match.start() : match.start() + 6].split("\n", 1)[0]
-        raise WrittenFormError(f"{after} is not a code; a backslash is written \\\\.") from error
+        raise WrittenFormError(
+            f"invalid escape sequence {after}; type \\\\ for a backslash"
+        ) from error
     return character
 
 
@@ -119,7 +121,7 @@ class EditDialog(Dialog[str | None]):
 
     def __init__(self, key: str, text: str) -> None:
         super().__init__()
-        self._title = f"what {cut_middle(steady(key), KEY_WIDTH_MAX)} should be"
+        self._title = f"Edit the value of {cut_middle(steady(key), KEY_WIDTH_MAX)}"
         self._area = SteadyTextArea(text)
 
     def compose(self) -> ComposeResult:
@@ -133,7 +135,7 @@ class EditDialog(Dialog[str | None]):
 
     def on_steady_text_area_refused(self) -> None:
         """Say why the text was refused."""
-        self._tell("that contains characters that cannot be edited here")
+        self._tell("cannot insert text that contains control or other special characters")
 
     def _tell(self, sentence: str) -> None:
         self.query_one("#ways-out", WrappedText).show(Text(sentence, WARN), WAYS_OUT)

@@ -1,6 +1,6 @@
 """The dialog to plan a partition: groups, single links, and what each side could still do.
 
-    0-9, 0 bridge         LINKS from row to column, space cuts
+    GROUP (0: bridge)     LINKS (row to column; space toggles)
                           n1   n2   n3
     n1       .  1  .      -    .    ╳
     n2       .  1  .      .    -    ╳
@@ -37,6 +37,7 @@ from kvctl.dashboard.view.questions.partition_plan import GROUPS_MAX, PRESETS, w
 from kvctl.dashboard.view.questions.quorum_outlook import describe_side, outlook_of
 from kvctl.output.documents.faults import SideOutlook
 from kvctl.output.text.cells import fitted, steady
+from kvctl.output.text.counts import counted
 from kvctl.output.text.prose import command_rows
 
 SIDES_SHOWN_MAX = 8
@@ -86,7 +87,9 @@ class PlanPane(Widget, can_focus=True):
     def render(self) -> Text:
         """Links that differ from their groups are underlined."""
         names, width = self.plan.names, self._link_width
-        text = Text(f"{'0-9, 0 bridge':<{self._links_at}}LINKS from row to column, space cuts", DIM)
+        text = Text(
+            f"{'GROUP (0: bridge)':<{self._links_at}}LINKS (row to column; space toggles)", DIM
+        )
         text.append("\n" + " " * self._links_at)
         for head in glyphs.column_heads(names, max(1, width - 1)):
             text.append(fitted(steady(head), max(1, width - 1)).ljust(width))
@@ -184,12 +187,19 @@ class PartitionDialog(Dialog[Sequence[str]]):
 
     def compose(self) -> ComposeResult:
         with Vertical():
-            yield WrappedText("Partition the network", id="title")
+            yield WrappedText(
+                "Partition the network: press 0-9 to assign the selected node to a group",
+                id="title",
+            )
             with VerticalScroll(id="planning", can_focus=False):
                 yield self.pane
             yield WrappedText(id="preview")
             yield WrappedText(
-                linked(("enter", "cuts"), ("escape", "leaves it"), ("tab", "groups or links")),
+                linked(
+                    ("enter", "apply"),
+                    ("escape", "cancel"),
+                    ("tab", "groups/links"),
+                ),
                 linked(*((name[0], name) for name in PRESETS)),
                 id="dialog-keys",
             )
@@ -207,7 +217,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
         if self.pane.plan.links():
             self.dismiss(self.pane.plan.words())
         else:
-            self.notify("no link is cut: choose groups, or single links")
+            self.notify("nothing to apply; split the nodes into groups or select links to cut")
 
     # ------------------------------------------------------------ preview
 
@@ -218,22 +228,24 @@ class PartitionDialog(Dialog[Sequence[str]]):
     def _preview_lines(self, view: ClusterView) -> list[Text]:
         outlook = outlook_of(view, cut=self.pane.plan.links())
         if outlook is None:
-            return [Text("the ring is not known yet", DIM)]
+            return [Text("waiting for the ring topology", DIM)]
         command = command_rows(self.pane.plan.words(), self._cluster, width=COMMAND_WIDTH)
         quorum = view.quorum
         text = Text(f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}: ", DIM)
-        text.append(f"{outlook.full} ranges full, ", OK if outlook.full else DIM)
+        text.append(f"{outlook.full} ranges ok, ", OK if outlook.full else DIM)
         text.append(f"{outlook.degraded} degraded, ", WARN if outlook.degraded else DIM)
-        text.append(f"{outlook.no_write} without write quorum", BAD if outlook.no_write else DIM)
-        nothing = "nothing more is cut" if view.faults else "nothing is cut"
+        text.append(f"{outlook.no_write} with no write quorum", BAD if outlook.no_write else DIM)
+        nothing = "no additional links to cut" if view.faults else "no links to cut"
         lines = [Text(row, "bold") for row in command or [nothing]]
         lines.append(text)
         for side in outlook.sides[:SIDES_SHOWN_MAX]:
             lines.append(Text(describe_side(side), _style_of(side)))
         if len(outlook.sides) > SIDES_SHOWN_MAX:
-            lines.append(Text(f"and {len(outlook.sides) - SIDES_SHOWN_MAX} sides more", DIM))
+            lines.append(
+                Text(f"and {counted(len(outlook.sides) - SIDES_SHOWN_MAX, 'more group')}", DIM)
+            )
         if not outlook.sides:
-            lines.append(Text("no node answers", BAD))
+            lines.append(Text("no nodes are responding", BAD))
         return lines
 
 

@@ -60,7 +60,7 @@ def write_cast(out: IO[str], command: Sequence[str], *, seconds: float, title: s
             except OSError:  # Linux raises it when the other side is closed
                 data = b""
             if not data:
-                raise OutputError("the replay ended early; the file has what it said.")
+                raise OutputError("the replay exited early; see the cast file for its output")
             now_s = time.monotonic()
             if not pieces:
                 began_s, ends_s = now_s, now_s + seconds + STILL_S

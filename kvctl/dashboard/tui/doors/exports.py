@@ -28,11 +28,11 @@ def write_new_file(stem: str, suffix: str, content: str) -> str:
         except FileExistsError:
             continue
         except OSError as error:
-            raise HomeError(f"cannot write {name}: {error.strerror}.") from error
+            raise HomeError(f"cannot write {name}: {error.strerror}") from error
         with os.fdopen(descriptor, "w", encoding="utf-8") as file:
             file.write(content)
         return name
-    raise HomeError(f"there are {_NUMBERS_MAX} files {stem}*.{suffix} already.")
+    raise HomeError(f"too many files named {stem}*.{suffix} in the current directory")
 
 
 def without_outside_fonts(svg: str) -> str:

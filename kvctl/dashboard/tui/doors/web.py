@@ -50,8 +50,8 @@ def serve(command: str, *, port: int, title: str, tell: Callable[[str], None]) -
     """
     if find_spec("textual_serve") is None:
         raise WebServerError(
-            "the dashboard in a browser needs the package textual-serve.",
-            hint="pip install textual-serve",
+            "the web dashboard requires the textual-serve package",
+            hint="run `pip install textual-serve`",
         )
     from kvctl.dashboard.tui.doors.web_server import run_server  # noqa: PLC0415 - may not be installed
 
@@ -59,8 +59,8 @@ def serve(command: str, *, port: int, title: str, tell: Callable[[str], None]) -
         run_server(command, port=port, title=title, tell=tell)
     except OSError as error:
         raise WebServerError(
-            f"port {port} of {HOST} cannot be used: {os.strerror(error.errno or 0).lower()}.",
-            hint="--port chooses another one.",
+            f"cannot listen on {HOST}:{port}: {os.strerror(error.errno or 0).lower()}",
+            hint="choose another port with --port",
         ) from error
 
 

@@ -37,7 +37,10 @@ class GuardedServer(Server):
     @web.middleware
     async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         if not is_own_request(request.host, request.headers.get("Origin"), self.port):
-            return web.Response(status=403, text="this address is for this machine only.\n")
+            return web.Response(
+                status=403,
+                text="forbidden: Host and Origin must match the dashboard's local address\n",
+            )
         response = await handler(request)
         if not response.prepared:
             response.headers.update(self._headers)
@@ -53,7 +56,7 @@ def run_server(command: str, *, port: int, title: str, tell: Callable[[str], Non
         host=HOST,
         port=port,
         # Called when it listens.
-        print=lambda *_: tell(f"{title} is at http://{HOST}:{port}; ctrl+c ends it."),
+        print=lambda *_: tell(f"serving {title} at http://{HOST}:{port} (press Ctrl+C to stop)"),
         # Open tabs do not leave by themselves.
         shutdown_timeout=SHUTDOWN_S,
     )

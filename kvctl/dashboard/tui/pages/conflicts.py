@@ -33,16 +33,16 @@ AGAIN_AFTER_MS = 15_000
 COLUMNS = (
     Column("", 1),
     Column("KEY", 24),
-    Column("VERSIONS", 8, right=True),
+    Column("SIBLINGS", 8, right=True),
     Column("NEWEST", 6, right=True),
-    Column("DOTS", 20, most=REST),
+    Column("DOTS AND VALUES", 20, most=REST),
 )
 
 _SETTLING = (
-    Choice("t", "keep the chosen version", "take"),
-    Choice("m", "merge the lines of all", "merge"),
+    Choice("t", "keep the selected sibling", "take"),
+    Choice("m", "merge siblings line by line", "merge"),
     Choice("e", "edit the value", "edit"),
-    Choice("v", "mark the key, to settle several", "mark"),
+    Choice("v", "mark for bulk resolution", "mark"),
 )
 
 
@@ -50,7 +50,7 @@ class ConflictsPage(Page):
     """The third page."""
 
     NAME = "conflicts"
-    SUMMARY = "keys with siblings, and settling them"
+    SUMMARY = "inspect and resolve siblings"
     KEYS = (
         Key("left/right", "version", "choose({})"),
         Key("t", "take it", "take", acts=True),
@@ -79,8 +79,8 @@ class ConflictsPage(Page):
         """The inputs of the rows, which are built only once, because there may be thousands."""
 
     def compose(self) -> ComposeResult:
-        yield panel("keys in conflict", SortedTable(id="conflict-keys"))
-        yield panel("versions", TextPane(id="siblings"))
+        yield panel("keys with siblings", SortedTable(id="conflict-keys"))
+        yield panel("siblings", TextPane(id="siblings"))
 
     # ------------------------------------------------------------ looking
 
@@ -131,10 +131,10 @@ class ConflictsPage(Page):
                 for one in self._keys.values()
                 if scene.matches(one.key)
             ]
-            why_empty = scene.why_empty("no key has siblings")
+            why_empty = scene.why_empty("no keys have siblings")
             if seen is None:
-                looking = "looking for keys with siblings ..."
-                why_empty = scene.why_empty(looking, "the recording has no scan for siblings")
+                looking = "scanning for keys with siblings..."
+                why_empty = scene.why_empty(looking, "no sibling data recorded up to this point")
             self.table.show(COLUMNS, rows, why_empty)
         self.query_one("#siblings", TextPane).show(*self._sibling_lines(scene, seen))
 
@@ -146,7 +146,7 @@ class ConflictsPage(Page):
         lines = sibling_lines(
             conflict, self._place(conflict), max(20, width), max(3, height - 1), seen.at_ms
         )
-        told = Text(f"as of {age_text(max(0, scene.now_ms - seen.at_ms))} ago", DIM)
+        told = Text(f"scanned {age_text(max(0, scene.now_ms - seen.at_ms))} ago", DIM)
         if seen.has_more:
             told.append(f"; only the first {len(seen.keys)} keys are listed", WARN)
         return [*lines, told]
@@ -158,7 +158,7 @@ class ConflictsPage(Page):
             return None
         node, count = conflict.versions[self._place(conflict)].dot
         settling = [] if scene.read_only else _SETTLING
-        told = f"{len(conflict.versions)} versions; {node}:{count} is chosen."
+        told = f"This key has {len(conflict.versions)} siblings; {node}:{count} is selected."
         return Menu(conflict.key, [told], [*settling, *key_choices(conflict.key)])
 
     def explanations(self, scene: Scene) -> Iterator[Explanation | None]:
@@ -205,7 +205,7 @@ class ConflictsPage(Page):
         chosen = chosen or [one for one in [self._to_settle()] if one is not None]
         parts = {one.key: action for one in chosen if (action := make(one)) is not None}
         if left_out := len(chosen) - len(parts):
-            self.say(f"{counted(left_out, 'key is', 'keys are')} left out: {why_not}")
+            self.say(f"skipped {counted(left_out, 'key')}: {why_not}")
         if parts:
             self.look_again()
             self.host.do(settling.settle_each(parts))
@@ -216,7 +216,7 @@ class ConflictsPage(Page):
         """The key to settle. A new scan follows."""
         conflict = self.conflict
         if conflict is None:
-            self.say("no key is selected.")
+            self.say("no key selected")
             return None
         self.look_again()
         return conflict
@@ -229,13 +229,13 @@ class ConflictsPage(Page):
                 return settling.take_newest(conflict)
             return settling.take(conflict, conflict.versions[self._place(conflict)].dot)
 
-        self._settle(take, "their newest version is unknown.")
+        self._settle(take, "cannot determine the newest sibling")
 
     def action_merge(self) -> None:
         """Merge the lines of all versions, for one key or for all marked ones."""
         self._settle(
             lambda one: settling.merge(one) if _is_text(one) else None,
-            "a version is not text, so it has no lines to merge.",
+            "binary values cannot be merged line by line",
         )
 
     def action_edit(self) -> None:
@@ -245,12 +245,13 @@ class ConflictsPage(Page):
             return
         if not all(version.is_whole_text for version in conflict.versions):
             words = command_words("resolve", [conflict.key], ["--merge", "CMD"])
-            self.say("a version is not text, or is too long to edit.", "can.", words)
+            hint = "run this command in a shell"
+            self.say("a sibling is binary or too long to edit", hint, words)
             return
 
         def on_text(edited: str | None) -> None:
             if edited is None:
-                self.say(f"{brief_text(conflict.key)} was left as it is.")
+                self.say(f"edit canceled; {brief_text(conflict.key)} is unchanged")
             else:
                 self._drafts.pop(conflict.key, None)
                 action = settling.settle(conflict, edited)

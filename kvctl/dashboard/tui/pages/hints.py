@@ -28,15 +28,15 @@ COLUMNS = (
     Column("ETA", 6, right=True),
     Column("TREND", 12, most=HISTORY_MAX),
 )
-_HOLD = Choice("h", "hold all hints back", ("hints", "hold"))
-_RELEASE = Choice("r", "release all hints", ("hints", "release"))
+_HOLD = Choice("h", "pause all hint delivery", ("hints", "hold"))
+_RELEASE = Choice("r", "resume all hint delivery", ("hints", "release"))
 
 
 class HintsPage(Page):
     """The fourth page."""
 
     NAME = "hints"
-    SUMMARY = "writes kept for nodes that were away"
+    SUMMARY = "hinted handoff queues"
     KEYS = (Key("f", "push now", "push", acts=True),)
     DEFAULT_CSS = "HintsPage #hint-queues { height: 1fr; }"
 
@@ -45,7 +45,7 @@ class HintsPage(Page):
         self._queues: dict[str, HintQueueView] = {}
 
     def compose(self) -> ComposeResult:
-        yield panel("who keeps what for whom", SortedTable(id="hint-queues"))
+        yield panel("hinted handoff queues", SortedTable(id="hint-queues"))
 
     @property
     def queue(self) -> HintQueueView | None:
@@ -62,15 +62,15 @@ class HintsPage(Page):
         self._queues = {" ".join(names): it for names, it in queues if scene.matches(*names)}
         trend = widths_of(COLUMNS, self.table.size.width)[-1]
         rows = [_row(scene, key, queue, trend) for key, queue in self._queues.items()]
-        self.table.show(COLUMNS, rows, scene.why_empty("no hints: no node missed a write"))
+        self.table.show(COLUMNS, rows, scene.why_empty("no pending hints"))
 
     def action_push(self) -> None:
         """Deliver the hints of the holder under the cursor."""
         queue = self.queue
         if queue is None or not queue.now.count:
-            self.say("there is nothing to push.")
+            self.say("no hints to deliver")
         elif queue.now.held:
-            self.say("hints are held. Enter, then r releases them, and they are pushed.")
+            self.say("hint delivery is paused", "press Enter, then r to resume it")
         else:
             self.host.act("handoff", queue.holder)
 
@@ -79,10 +79,10 @@ class HintsPage(Page):
         queue = self.queue
         if queue is None:
             # Before there is a queue, one may want to hold what will come.
-            return Menu("hints", ["No node keeps writes for another."], [_HOLD, _RELEASE])
+            return Menu("hints", ["No hints are pending."], [_HOLD, _RELEASE])
         count, target = queue.now.count, queue.now.target
-        told = f"{queue.holder} keeps {counted(count, 'write')} for {target}."
-        choices = [Choice("f", "push them now", "push"), _RELEASE if queue.now.held else _HOLD]
+        told = f"{queue.holder} has {counted(count, 'pending hint')} for {target}."
+        choices = [Choice("f", "deliver hints now", "push"), _RELEASE if queue.now.held else _HOLD]
         if target in scene.view.nodes:
             choices += node_choices(scene, target)
         return Menu(f"hints for {target}", [told], choices)

@@ -29,11 +29,11 @@ COLUMNS = (
     Column("", 1),
     Column("NODE", 7),
     Column("OPS/S", 7, right=True),
-    Column("BEFORE", 8, most=90),
+    Column("TREND", 11, most=90),
     Column("P50", 7, right=True),
     Column("P99", 7, right=True),
     Column("FAILED", 6, right=True),
-    Column("SLOWEST", 8, most=90),
+    Column("MAX LATENCY", 11, most=90),
 )
 TOTAL, FAULTS = "total", "faults"
 
@@ -91,7 +91,7 @@ class LoadPage(Page):
     """The eighth page."""
 
     NAME = "load"
-    SUMMARY = "operations a second, latency, faults over time"
+    SUMMARY = "throughput, latency and faults over time"
     DEFAULT_CSS = """
     LoadPage #load { height: auto; max-height: 60%; }
     LoadPage #load-chart { height: 1fr; }
@@ -99,7 +99,7 @@ class LoadPage(Page):
 
     def compose(self) -> ComposeResult:
         yield panel("load", FixedTable(id="load"))
-        yield panel("operations a second, and the slowest", TextPane(id="load-chart"))
+        yield panel("cluster throughput and max latency", TextPane(id="load-chart"))
 
     @property
     def selected_node(self) -> str:
@@ -109,8 +109,8 @@ class LoadPage(Page):
     def paint(self, scene: Scene) -> None:
         trend = widths_of(COLUMNS, self.table.size.width)[-1]
         rows = load_rows(scene, trend) if scene.view.nodes else []
-        self.table.show(COLUMNS, rows, "no node has answered yet")
-        self.table.border_title = f"load, now and in the last {span_text(trend)}"
+        self.table.show(COLUMNS, rows, "no nodes have responded yet")
+        self.table.border_title = f"load by node (trends cover the last {span_text(trend)})"
         chart = self.query_one("#load-chart", TextPane)
         history = [node.load for node in scene.view.nodes.values()]
         chart.show(*chart_lines(scene, history, *chart.size))

@@ -22,7 +22,7 @@ from kvctl.dashboard.tui.widgets.wrapped_text import TextPane, WrappedText
 from kvctl.dashboard.view.drawing.space_time import clock_time
 from kvctl.dashboard.view.picture.state import ClusterView
 
-COLUMNS = (Column("TIME", 12), Column("NODE", 7), Column("LINE", 20, most=REST))
+COLUMNS = (Column("TIME", 12), Column("NODE", 7), Column("MESSAGE", 20, most=REST))
 _SEVERITIES = {"DEBUG": 0, "INFO": 0, "WARNING": 1, "ERROR": 2, "CRITICAL": 2}
 _STYLES = (PLAIN, WARN, BAD)
 """By severity."""
@@ -34,7 +34,7 @@ class LogsPage(Page):
     """The seventh page."""
 
     NAME = "logs"
-    SUMMARY = "what the nodes write for people"
+    SUMMARY = "node logs, merged by time"
     KEYS = (
         Key("left/right", "node", "choose({})"),
         Key("v", "severity", "choose_severity"),
@@ -97,7 +97,7 @@ class LogsPage(Page):
         key = self.table.cursor_key
         if key not in self._texts:
             return None
-        return Menu(f"{key.partition(' ')[0]}, a line of its log", [self._texts[key]])
+        return Menu(f"log entry from {key.partition(' ')[0]}", [self._texts[key]])
 
     def action_choose(self, by: int) -> None:
         """Show the log of another node, or of all."""
@@ -123,8 +123,8 @@ class LogsPage(Page):
                 COLUMNS,
                 [_row(scene, line, severity) for line, severity in lines],
                 scene.why_empty(
-                    "no line matches" if self._lines else "reading ...",
-                    "a recording has no logs; the timeline has its events",
+                    "no matching log entries" if self._lines else "loading...",
+                    "logs are not recorded; see the timeline page for events",
                 ),
             )
             self.query_one("#log-nodes", TextPane).show(self._choices())
@@ -146,7 +146,7 @@ class LogsPage(Page):
         for name in ("", *self._names):
             text.append(f" {name or 'all'} ", "reverse" if name == self._chosen else DIM)
         if self._at_least:
-            text.append(f"  only {_AT_LEAST[self._at_least]}", f"bold {_STYLES[self._at_least]}")
+            text.append(f"  {_AT_LEAST[self._at_least]} only", f"bold {_STYLES[self._at_least]}")
         return text
 
 

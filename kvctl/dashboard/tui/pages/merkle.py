@@ -38,18 +38,18 @@ from kvctl_node.protocol.events import NodeEvent
 PAIR_COLUMNS = (
     Column("PAIR", 9),
     Column("STATE", 11),
-    Column("PROGRESS", 10),
-    Column("SHARED", 6, right=True),
+    Column("PROGRESS", 11),
+    Column("RANGES", 6, right=True),
     Column("LEAVES", 6, right=True),
     Column("KEYS", 6, right=True),
     Column("REPAIRED", 8, right=True),
     Column("BYTES", 6, right=True),
     Column("SAVED", 6, right=True),
-    Column("LAST", 6, right=True, spare=True),
+    Column("LAST OK", 7, right=True, spare=True),
     Column("LAST REPAIR", 15, spare=True),
 )
-LEVELS = {"root": "root", "group": "grp", "partition": "part", "leaf": "leaf", "keys": "keys"}
-"""The levels of a comparison from the top down, with names of at most four characters."""
+LEVELS = {"root": "root", "group": "group", "partition": "range", "leaf": "leaf", "keys": "keys"}
+"""The levels of a comparison from the top down, with names of at most five characters."""
 _STYLES = {
     "equal": OK,
     "repaired": OK,
@@ -88,7 +88,7 @@ def _progress(seen: ComparisonRow) -> Cell:
     """A bar and the level of a running comparison. The second half of the bar is the repair."""
     if seen.finished or not seen.level:
         return Cell(seen.level, DIM)
-    share, word = 0.5 + seen.keys_repaired / max(1, seen.keys_differing) / 2, "sent"
+    share, word = 0.5 + seen.keys_repaired / max(1, seen.keys_differing) / 2, "sync"
     if seen.level in LEVELS:
         share, word = (list(LEVELS).index(seen.level) + 1) / len(LEVELS) / 2, LEVELS[seen.level]
     done = min(5, round(5 * share))
@@ -101,7 +101,7 @@ def pair_row(scene: Scene, pair: Pair, shared: int, repair: NodeEvent | None) ->
     seen = latest_comparison(scene.view, pair)
     if seen is None:
         blank = (Cell("-", DIM),) * 7
-        return Row(key, (name, Cell("not yet", DIM), Cell(""), Cell(str(shared), DIM), *blank))
+        return Row(key, (name, Cell("not run", DIM), Cell(""), Cell(str(shared), DIM), *blank))
     differs = WARN if seen.keys_differing > seen.keys_repaired else PLAIN
     last = "-" if seen.last_success_ms is None else _coarse_age(seen.last_success_ms, scene.now_ms)
     merged = "-"
@@ -151,7 +151,7 @@ class MerklePage(Page):
     """The fifth page."""
 
     NAME = "merkle"
-    SUMMARY = "comparisons of replicas, and their trees"
+    SUMMARY = "anti-entropy status and Merkle trees"
     KEYS = (
         Key("enter", "descend", "descend"),
         Key("backspace", "ascend", "ascend"),
@@ -170,9 +170,9 @@ class MerklePage(Page):
         self._seen: LevelSeen | None = None
 
     def compose(self) -> ComposeResult:
-        yield panel("pairs of nodes", SortedTable(id="pairs"))
+        yield panel("anti-entropy by node pair", SortedTable(id="pairs"))
         yield TextPane(id="tree-path")
-        yield panel("tree", FixedTable(id="tree"))
+        yield panel("Merkle tree", FixedTable(id="tree"))
 
     @property
     def pair(self) -> Pair | None:
@@ -291,7 +291,7 @@ class MerklePage(Page):
             for pair in self._pairs(scene, shared)
             if scene.matches(*pair)
         ]
-        self.table.show(PAIR_COLUMNS, rows, scene.why_empty("fewer than two nodes"))
+        self.table.show(PAIR_COLUMNS, rows, scene.why_empty("no node pairs to compare"))
         seen = self.seen
         self.query_one("#tree-path", TextPane).show(*self._path_lines(scene, seen))
         tree = self.query_one("#tree", FixedTable)
@@ -317,7 +317,7 @@ class MerklePage(Page):
         text.append(arrow.join(place.path), "bold")
         if seen is None:
             is_replay = scene.kind is FeedKind.REPLAY
-            below.append("a recording has no trees" if is_replay else "asking both ...", DIM)
+            below.append("Merkle trees are not recorded" if is_replay else "loading...", DIM)
         elif seen.problem:
             below.append(seen.problem, WARN)
         else:
@@ -334,7 +334,7 @@ def _tree_columns(place: TreePosition | None) -> tuple[Column, ...]:
     if place is not None and place.level is Level.KEYS:
         what, told, most = "KEY", "CLOCK", REST
     nodes = ("", "") if place is None else place.pair
-    both = (Column(f"{told} AT {node}", 16, most=most) for node in nodes)
+    both = (Column(f"{told} ON {node}", 16, most=most) for node in nodes)
     return (Column(what, 24), Column("STATE", 8), *both)
 
 

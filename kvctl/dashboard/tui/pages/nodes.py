@@ -16,7 +16,7 @@ class NodesPage(Page):
     """The second page."""
 
     NAME = "nodes"
-    SUMMARY = "every node, and one in full"
+    SUMMARY = "node status and details"
     SCOPED_CSS = False
     DEFAULT_CSS = """
     NodesPage #node-list { height: auto; max-height: 60%; }
@@ -29,7 +29,7 @@ class NodesPage(Page):
     def compose(self) -> ComposeResult:
         with Container(id="nodes-body"):
             yield panel("nodes", SortedTable(id="node-list"))
-            yield panel("node", NodeDetail(id="node-detail"))
+            yield panel("node details", NodeDetail(id="node-detail"))
 
     def show_node(self, name: str) -> None:
         self.table.move_to(name)

@@ -56,13 +56,13 @@ if TYPE_CHECKING:
 
 
 OPERATION_COLUMNS = (
-    Column("AGO", 5, right=True),
+    Column("AGE", 5, right=True),
     Column("OP", 3),
     Column("KEY", 12, most=28),
-    Column("BY, REPLICAS", 17, most=32),
-    Column("STAND-INS", 9, most=22),
+    Column(f"COORD {ARROW} REPLICAS", 17, most=32),
+    Column("FALLBACKS", 9, most=22),
     Column("OUTCOME", 11, most=14),
-    Column("TOOK", 7, right=True),
+    Column("LATENCY", 7, right=True),
 )
 _OUTCOME_STYLES = {"ok": "", "not found": DIM, "degraded": WARN, "conflict": WARN}
 
@@ -152,7 +152,7 @@ class OverviewPage(Page):
     """The first page."""
 
     NAME = "overview"
-    SUMMARY = "ring, nodes, beliefs, last operations"
+    SUMMARY = "ring, nodes, gossip and recent requests"
     KEYS = (Key("w", "walk"), Key("c", "quorum", acts=True))  # bound for all pages
     SCOPED_CSS = False
     DEFAULT_CSS = """
@@ -191,9 +191,9 @@ class OverviewPage(Page):
             yield panel("ring", RingPane(id="ring"))
             with Container(id="overview-tables"):
                 yield panel("nodes", SortedTable(id="nodes"))
-                yield panel("who sees whom", FixedTable(id="gossip"))
-            yield panel("node", NodeDetail(id="overview-detail"))
-        yield panel("last operations", HeadTable(id="operations"))
+                yield panel("gossip state", FixedTable(id="gossip"))
+            yield panel("node details", NodeDetail(id="overview-detail"))
+        yield panel("recent requests", HeadTable(id="operations"))
 
     @property
     def table(self) -> FixedTable:
@@ -236,7 +236,7 @@ class OverviewPage(Page):
         self.query_one("#operations", FixedTable).show(
             OPERATION_COLUMNS,
             operation_rows(scene),
-            scene.why_empty("no operation since this was opened"),
+            scene.why_empty("no requests since the dashboard started"),
         )
         self.query_one(RingPane).picture = self._picture(scene)
         detail = self.query_one(NodeDetail)
@@ -307,12 +307,12 @@ def _walk_marks(walk: KeyWalk) -> dict[str, Mark]:
 
 def _walk_lines(walk: KeyWalk) -> tuple[tuple[str, str], ...]:
     """A key and its stand-ins, in a few short lines."""
-    lines = [(clipped(walk.key, 14), "bold"), (f"partition {walk.partition}", DIM)]
+    lines = [(clipped(walk.key, 14), "bold"), (f"range {walk.partition}", DIM)]
     for slot in walk.slots:
         if slot.node is None:
-            lines.append((clipped(f"{slot.primary} is away"), BAD))
+            lines.append((clipped(f"{slot.primary} unreachable"), BAD))
         elif slot.hinted:
             lines.append((clipped(f"{slot.node} for {slot.primary}"), WARN))
     if walk.fallbacks:
-        lines.append((clipped(f"then {' '.join(walk.fallbacks)}", 14), DIM))
+        lines.append((clipped(f"next: {' '.join(walk.fallbacks)}", 14), DIM))
     return tuple(lines)

@@ -49,6 +49,7 @@ from kvctl.dashboard.view.questions.happened_before import (
 )
 from kvctl.errors import HomeError
 from kvctl.output.text.cells import steady, width_of
+from kvctl.output.text.counts import counted
 from kvctl_node.protocol.events import NodeEvent
 
 EVENTS_SHOWN_MAX = 500
@@ -144,7 +145,9 @@ class TimelinePage(Page):
         news = [event for event in passing if not (self._is_folded and is_routine(event))]
         runs = incidents(news) if self._is_folded else [[event] for event in news]
         left_out = len(passing) - len(news)
-        table.border_title = f"events; f shows {left_out} routine ones" if left_out else "events"
+        table.border_title = (
+            f"events ({left_out} hidden; press f to show all)" if left_out else "events"
+        )
         self._events = {_key(run[0]): run for run in runs[-EVENTS_SHOWN_MAX:]}
         width = _column_width(self._columns, table.size.width)
         columns = _columns(self._columns, width)
@@ -155,7 +158,7 @@ class TimelinePage(Page):
             for row, run in runs_by_row.items()
         }
         rows = tuple(self._rows.values())
-        table.show(columns, rows, scene.why_empty("nothing happened yet"))
+        table.show(columns, rows, scene.why_empty("no events yet"))
 
     def _detail_lines(self, scene: Scene) -> list[Text]:
         event = self.event
@@ -164,14 +167,14 @@ class TimelinePage(Page):
         head = Text(f"{clock_time(event.at_ms)} {event.node} {event.kind}", "bold")
         head = Text.assemble(head, (f"  generation {event.generation}, event {event.seq}", DIM))
         if not self.table.follows:
-            head.append("  paused, End follows", WARN)
-        text = Text.assemble(("CLOCK ", DIM), clock_text(event.clock) or "not known")
+            head.append("  paused (End to follow)", WARN)
+        text = Text.assemble(("CLOCK ", DIM), clock_text(event.clock) or "unknown")
         led_by = self._histories.causes_of(event) if own_count(event) else []
         if led_by:
             told = (f"{one.node} {one.kind} (event {one.seq})" for one in led_by)
             text.append("  AFTER ", DIM).append(", ".join(told))
         if scene.view.events_missed:
-            text.append(f"  events left out: {scene.view.events_missed}", WARN)
+            text.append(f"  {counted(scene.view.events_missed, 'event')} not recorded", WARN)
         return [head, text, Text(details_of(event.fields))]
 
     def action_fold(self) -> None:
@@ -181,10 +184,10 @@ class TimelinePage(Page):
     def action_export(self) -> None:
         """Write the events shown into three new files in the working directory."""
         if self._scene is None or not self._events:
-            self.say("there is nothing to export.")
+            self.say("no events to export")
             return
         if self.app.is_web:
-            self.say("files are written by the dashboard in a terminal only.")
+            self.say("the web dashboard cannot save files")
             return
         nodes = self._columns
         events = [event for run in self._events.values() for event in run]
@@ -201,8 +204,8 @@ class TimelinePage(Page):
         except HomeError as error:
             self.say(error.message, error.hint)
         else:
-            sentence = f"{len(events)} events written to {text}, {svg} and {log}."
-            self.say(sentence, f"ShiViz reads it with {SHIVIZ_PATTERN}")
+            sentence = f"exported {counted(len(events), 'event')} to {text}, {svg} and {log}"
+            self.say(sentence, f"in ShiViz, parse the log with {SHIVIZ_PATTERN}")
 
 
 def _key(event: NodeEvent) -> str:
@@ -226,7 +229,7 @@ def _column_width(nodes: tuple[str, ...], width: int) -> int:
 def _columns(nodes: tuple[str, ...], column_width: int) -> tuple[Column, ...]:
     heads = diagram_head(column_heads(nodes, max(1, column_width - 1)), column_width)
     diagram = Column(heads, max(4, column_width * len(nodes)))
-    return (Column("TIME", TIME_WIDTH), diagram, Column("WHAT HAPPENED", 10, most=REST))
+    return (Column("TIME", TIME_WIDTH), diagram, Column("EVENT", 10, most=REST))
 
 
 def _style_of(run: list[NodeEvent]) -> str:

@@ -16,7 +16,7 @@ from kvctl.dashboard.tui.widgets.glyphs import OK
 from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
 
 LOOKS_PER_S = 8
-GO_ON = "n goes on"
+GO_ON = "press n to continue"
 UNDER_WAY = "..."
 
 

@@ -58,7 +58,7 @@ def _time_axis(steps: list[Step]) -> list[Text]:
     began, now = f"{span_text(len(steps))} ago", "now"
     meaning = ""
     if any(one.is_disturbed for one in steps):
-        meaning = f"{THICK_LINE} a fault, or a node away"
+        meaning = f"{THICK_LINE} fault active or node down"
     times = Text(" " * SCALE_WIDTH + began, DIM)
     times.append(f"{meaning:^{max(0, len(steps) - len(began) - len(now))}}", WARN)
     times.append(now)
@@ -68,4 +68,4 @@ def _time_axis(steps: list[Step]) -> list[Text]:
 def span_text(steps: int) -> str:
     """The time that so many steps take."""
     seconds = steps * STEP_MS / 1000
-    return f"{seconds:.0f} s" if seconds < 60 else f"{seconds / 60:.1f} min"
+    return f"{seconds:.0f}s" if seconds < 60 else f"{seconds / 60:.1f} min"

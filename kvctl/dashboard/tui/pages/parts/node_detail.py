@@ -33,7 +33,7 @@ def node_detail_lines(scene: Scene, name: str) -> list[Text]:
     """A dozen lines about a node."""
     node = scene.view.nodes.get(name)
     if node is None:
-        return [Text("no node is selected", DIM)]
+        return [Text("no node selected", DIM)]
     condition = scene.conditions[name]
     head = Text(name, "bold")
     head.append(f"  {state_text(condition)}", style_of(condition))
@@ -42,11 +42,11 @@ def node_detail_lines(scene: Scene, name: str) -> list[Text]:
     if node.said.state != "ok":
         head.append(f"  {node.said.state}", f"bold {BAD}")
     if not node.answered_ms:
-        return [head, Text("it has not answered yet", DIM)]
+        return [head, Text("no response from this node yet", DIM)]
     lines = [head]
     if not node.answers:
         age = age_text(max(0, scene.now_ms - node.answered_ms))
-        lines.append(Text(f"last answer {age} ago, with these figures", WARN))
+        lines.append(Text(f"not responding; these metrics are from {age} ago", WARN))
     for label, value in _lines(scene, node):
         lines.append(Text.assemble((f"{label:<{_LABEL_WIDTH}}", DIM), value))
     return lines
@@ -62,11 +62,11 @@ def _lines(scene: Scene, node: NodeView) -> list[tuple[str, str]]:
         ("pid", f"{said.pid}, generation {said.generation}, up {uptime}"),
         (
             "ring",
-            f"{node.share:.2%} of all replicas, capacity {declared.capacity:g}"
+            f"{node.share:.2%} ownership, capacity {declared.capacity:g}"
             + f", zone {declared.zone}" * bool(declared.zone)
             + f", data center {declared.dc}" * bool(declared.dc),
         ),
-        ("cpu", f"{rates.cpu_share:.1%} of a core, {rates.turns:.0f} turns/s"),
+        ("cpu", f"{rates.cpu_share:.1%} of a core, {rates.turns:.0f} loop iterations/s"),
         ("memory", f"{bytes_text(said.rss_bytes)} resident"),
         ("operations", _operations(scene, node)),
         (
@@ -76,7 +76,7 @@ def _lines(scene: Scene, node: NodeView) -> list[tuple[str, str]]:
         ),
         (
             "keys",
-            f"{said.keys:,}, {said.conflicts} in conflict, {counted(said.hints, 'hint')}",
+            f"{said.keys:,} stored, {said.conflicts} with siblings, {counted(said.hints, 'hint')}",
         ),
         (
             "memtable",
@@ -89,7 +89,7 @@ def _lines(scene: Scene, node: NodeView) -> list[tuple[str, str]]:
         (
             "SSTables",
             _bar(scene, node, lambda one: one.sstable_bytes)
-            + f"{storage.sstables} with {counted(storage.sstable_keys, 'key')}, "
+            + f"{counted(storage.sstables, 'table')}, {counted(storage.sstable_keys, 'key')}, "
             f"{bytes_text(storage.sstable_bytes)}",
         ),
         (
@@ -100,10 +100,10 @@ def _lines(scene: Scene, node: NodeView) -> list[tuple[str, str]]:
             "background",
             f"{counted(storage.flushes, 'flush', 'flushes')}, "
             + counted(storage.compactions, "compaction")
-            + (", one due" if storage.compaction_due else "")
-            + (f"; failing: {trouble}" if trouble else ""),
+            + (", compaction pending" if storage.compaction_due else "")
+            + (f"; error: {trouble}" if trouble else ""),
         ),
-        ("reaches", listed_names(reached).replace(",", ", ") or "nobody"),
+        ("can reach", listed_names(reached).replace(",", ", ") or "no other nodes"),
     ]
 
 
@@ -128,7 +128,7 @@ def _bloom(negatives: int, hits: int, false_positives: int) -> str:
     """Tables that the filters skipped, and their false positive rate."""
     absent = negatives + false_positives
     rate = false_positives / absent if absent else 0.0
-    return f"{count_text(negatives)} spared, {count_text(hits)} hit, {rate:.1%} false"
+    return f"negatives {count_text(negatives)}, hits {count_text(hits)}, false positives {rate:.1%}"
 
 
 class NodeDetail(TextPane):
@@ -143,5 +143,5 @@ class NodeDetail(TextPane):
         if name in scene.view.nodes and left >= CHART_HEIGHT_MIN:
             history = [scene.view.nodes[name].load]
             chart = chart_lines(scene, history, self.size.width, min(left, CHART_HEIGHT_MAX))
-            lines += [Text(), Text("operations a second, and the slowest", DIM), *chart]
+            lines += [Text(), Text("throughput and max latency", DIM), *chart]
         self.show(*lines)

@@ -29,7 +29,7 @@ NODE_COLUMNS = (
     Column("", 1),
     Column("NODE", 7),
     Column("STATE", 13),
-    Column("SHARE", 6, right=True),
+    Column("OWNS", 6, right=True),
     Column("PHI", 4, right=True),
     Column("HEARTBEAT", HEARTBEAT_WIDTH),
     Column("KEYS", 8, right=True),
@@ -37,14 +37,14 @@ NODE_COLUMNS = (
     Column("RTT", 7, right=True),
 )
 """75 cells and the spaces between them: fits 80 columns."""
-VIEWER_WIDTH = 7
+VIEWER_WIDTH = 8
 BELIEF_WIDTHS = (9, 3, 1)
 """Widths of a column in the belief matrix: sign, letter and age; sign and letter; sign only."""
 LOAD_COLUMNS = (
     Column("CPU", 5, right=True, spare=True),
     Column("RSS", 7, right=True, spare=True),
     Column("MSG/S", 7, right=True, spare=True),
-    Column("FLIGHT", 6, right=True, spare=True),
+    Column("IN FLIGHT", 9, right=True, spare=True),
 )
 
 
@@ -125,7 +125,7 @@ def gossip_columns(scene: Scene, width: int) -> tuple[Column, ...]:
     room = (width - VIEWER_WIDTH - 1 - SCROLLBAR_WIDTH) // max(1, len(names)) - 1
     column = next((one for one in BELIEF_WIDTHS if one <= room), BELIEF_WIDTHS[-1])
     heads = column_heads(names, column)
-    return (Column("SEES", VIEWER_WIDTH), *(Column(head, column) for head in heads))
+    return (Column("OBSERVER", VIEWER_WIDTH), *(Column(head, column) for head in heads))
 
 
 def gossip_rows(scene: Scene, belief_width: int) -> list[Row]:

@@ -37,7 +37,7 @@ from kvctl.output.text.cells import cut, cut_middle, fitted, steady, width_of, w
 COLUMN_WIDTH_MIN = 24
 BRIEF_WIDTH = 24
 DIFFERENT = f"bold {WARN}"
-ONLY_HERE = " only here"
+ONLY_HERE = " own write"
 """Behind the clock entry with a write that no other version has seen."""
 _NAME_WIDTH = 7
 
@@ -61,10 +61,10 @@ def sibling_lines(
     )
     head = Text(end="")
     head.append(cut_middle(steady(conflict.key), width // 2, ELLIPSIS), "bold")
-    head.append(f"  {len(conflict.versions)} versions, common past ", DIM)
+    head.append(f"  {len(conflict.versions)} siblings, common history ", DIM)
     head.append(past or "none")
     if fitting < len(conflict.versions):
-        head.append(f"  {first + 1}-{first + fitting} are shown", WARN)
+        head.append(f"  showing {first + 1}-{first + fitting}", WARN)
     rows = max(1, height - 1)
     shared = shared_parts(conflict)
     columns = []
@@ -108,14 +108,14 @@ def _fitted(lines: list[Pieces], rows: int, version: VersionSeen) -> list[Pieces
     """At most `rows` lines; the last says how many are missing."""
     if len(lines) <= rows:
         return lines
-    told = f"{ELLIPSIS} {len(lines) - rows + 1} more lines, value of {_size_text(version)}"
+    told = f"{ELLIPSIS} {len(lines) - rows + 1} more lines ({_size_text(version)} total)"
     return [*lines[: rows - 1], [(told, WARN)]]
 
 
 def _origin_text(version: VersionSeen, at_ms: int) -> str:
     """Coordinator, age and size."""
     age = f", {age_text(max(0, at_ms - version.written_ms))} ago" if version.written_ms else ""
-    return steady(f"by {version.dot[0]}{age}, {_size_text(version)}")
+    return steady(f"via {version.dot[0]}{age}, {_size_text(version)}")
 
 
 def _clock_lines(conflict: KeyConflict, place: int, is_chosen: bool, width: int) -> list[Pieces]:
@@ -140,7 +140,7 @@ def _value_lines(version: VersionSeen, width: int, shared: SharedParts) -> list[
         return [[("deleted", f"bold {WARN}")]]
     lines: list[Pieces] = []
     if version.enc != "utf-8":
-        lines.append([("bytes, as base64:", DIM)])
+        lines.append([("binary value (base64):", DIM)])
     for line in version.value.split("\n"):
         begin, end = (len(steady(line[:place])) for place in shared.difference(line))
         at = 0
@@ -150,7 +150,7 @@ def _value_lines(version: VersionSeen, width: int, shared: SharedParts) -> list[
             lines.append([part for part in parts if part[0]])
             at += len(piece)
     if version.is_cut:
-        told = f"{ELLIPSIS} only the beginning, value of {_size_text(version)}"
+        told = f"{ELLIPSIS} truncated ({_size_text(version)} total)"
         lines.append([(told, WARN)])
     return lines
 

@@ -71,7 +71,7 @@ def _freshness(scene: Scene) -> Text:
     if answered_ms and scene.kind is FeedKind.LIVE and not any(node.answers for node in nodes):
         is_stopped = all(one is Condition.DOWN for one in scene.conditions.values())
         age = age_text(max(0, scene.now_ms - answered_ms))
-        return Text(f"{'STOPPED' if is_stopped else 'NO ANSWER'} {age}", f"bold reverse {BAD}")
+        return Text(f"{'STOPPED' if is_stopped else 'NO RESPONSE'} {age}", f"bold reverse {BAD}")
     if scene.kind is FeedKind.REPLAY:
         return Text(f"REPLAY {scene.replay}".rstrip(), "bold reverse")
     return Text("LIVE", f"bold {OK}")
@@ -79,29 +79,30 @@ def _freshness(scene: Scene) -> Text:
 
 def _ranges(scene: Scene, wide: bool) -> Text:
     if scene.outlook is None:
-        return Text("no ring yet" if scene.view.ring is None else "asking the nodes", DIM)
+        return Text("no ring yet" if scene.view.ring is None else "polling nodes", DIM)
     outlook = scene.outlook
-    words = ("full", "degraded", "no write quorum") if wide else ("full", "degr", "no-W")
+    words = ("ok", "degraded", "no write quorum") if wide else ("ok", "degr", "no-W")
+    gap = ", " if wide else " "
     line = Text("ranges " if wide else "")
     line.append(f"{outlook.full} {words[0]}", OK if outlook.full else DIM)
     if outlook.degraded:
-        line.append(f" {outlook.degraded} {words[1]}", WARN)
+        line.append(f"{gap}{outlook.degraded} {words[1]}", WARN)
     if outlook.no_write:
-        line.append(f" {outlook.no_write} {words[2]}", f"bold {BAD}")
+        line.append(f"{gap}{outlook.no_write} {words[2]}", f"bold {BAD}")
     if outlook.no_read:
-        line.append(f" {outlook.no_read} {'not readable' if wide else 'no-R'}", f"bold {BAD}")
+        line.append(f"{gap}{outlook.no_read} {'no read quorum' if wide else 'no-R'}", f"bold {BAD}")
     return line
 
 
 def _moves(moves: Moves, wide: bool) -> Text:
     """The number of keys is an estimate; when it says 0 too early, partitions are counted."""
     if not moves.partitions:
-        return Text("members change" if wide else "change", "bold")
+        return Text("topology change" if wide else "changing", "bold")
     left = format_duration(max(1, round(moves.left_ms / 1000))) if moves.left_ms else ""
     if not wide:
         return Text(f"moving {left}".rstrip(), "bold")
     keys = moves.keys_left
-    what = counted(keys, "key") if keys else counted(len(moves.partitions), "partition")
+    what = counted(keys, "key") if keys else counted(len(moves.partitions), "range")
     return Text(f"moving {what}{left and f', {left} left'}", "bold")
 
 

@@ -1,6 +1,6 @@
 """The last message: a sentence, the equivalent command, and a hint.
 
-    n2 was killed.  [kvctl kill n2]  U undoes it
+    killed n2  [kvctl kill n2]  press U to undo
 
 A command is shown completely or not at all, because half of a command may be another one. So a long
 message takes several lines, and a command that is longer than a line is left out.
@@ -17,7 +17,7 @@ from kvctl.output.text.cells import steady, width_of
 
 SHOWN_S = 30.0
 """Long enough to copy a command."""
-COMMAND_IS_LONG = "[its command is longer than a line]"
+COMMAND_IS_LONG = "[command too long to show]"
 _GAP = "  "
 
 

@@ -26,7 +26,7 @@ def progress_text(feed: ReplayFeed) -> str:
     text = f"{shown}/{_minutes(recording.ended_ms - recording.began_ms)} x{feed.speed:g}"
     if feed.paused:
         return f"{text} paused"
-    return f"{text} end" if feed.ended else text
+    return f"{text} ended" if feed.ended else text
 
 
 def _minutes(duration_ms: int) -> str:
