@@ -58,6 +58,7 @@ class LabPage(Page):
         Key("e", "settle", "app.step('settle')", acts=True),
         Key("K", "crash", "app.type_step('crash ')", acts=True, priority=True),
         Key("R", "restart", "app.type_step('restart ')", acts=True, priority=True),
+        Key("shift+up/shift+down", "scroll steps", "scroll_steps({})"),
     )
     HELP = (
         "The clock is stopped between steps, and messages stay in flight until you deliver them. "
@@ -85,6 +86,8 @@ class LabPage(Page):
         super().__init__()
         self._run = run
         self._flights: dict[str, Flight] = {}
+        self._follows_steps = True
+        """False from a manual scroll of the step history until its text changes."""
 
     def compose(self) -> ComposeResult:
         with Horizontal(id="lab-now"):
@@ -103,8 +106,18 @@ class LabPage(Page):
     def paint(self, scene: Scene) -> None:
         self._paint_messages(scene)
         self._paint_copies(scene)
-        self.query_one(WrappedText).show(*self._steps())
-        self.query_one("#lab-steps").scroll_end(animate=False)
+        history = self.query_one(WrappedText)
+        before = history.plain
+        history.show(*self._steps())
+        self._follows_steps |= history.plain != before
+        if self._follows_steps:
+            self.query_one("#lab-steps").scroll_end(animate=False)
+
+    def action_scroll_steps(self, direction: int) -> None:
+        """Scroll the step history by half a panel; one step can have more events than fit."""
+        self._follows_steps = False
+        steps = self.query_one("#lab-steps")
+        steps.scroll_relative(y=direction * max(1, steps.size.height // 2), animate=False)
 
     def _steps(self) -> list[Text]:
         """What was done, and what was taken back."""
