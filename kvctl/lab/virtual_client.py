@@ -58,7 +58,7 @@ class VirtualClient:
 
     def wait(self, pending: Pending) -> None:
         """Only requests that are done are looked at."""
-        raise AssertionError(f"request {pending.request.id} is under way")
+        raise AssertionError(f"request {pending.request.id} is still in flight")
 
 
 class VirtualBatch:

@@ -116,7 +116,7 @@ def _part(text: str) -> Part:
         raise ClaimError(f"invalid assertion {text!r}", hint=_possible())
     known = MEASURES.get(found["word"])
     if known is None:
-        raise ClaimError(f"unknown assertion function {found['word']!r}", hint=_possible())
+        raise ClaimError(f"unknown measure {found['word']!r} in assertion", hint=_possible())
     if found["witness"] and not known.takes_witness:
         raise ClaimError(f"{known.usage} does not accept `by NODE`", hint=_possible())
     number = 0 if found["number"] is None else int(found["number"])
@@ -127,4 +127,4 @@ def _part(text: str) -> Part:
 
 def _possible() -> str:
     usages = ", ".join(one.usage for one in MEASURES.values())
-    return f"compare one of these functions to a number, as in `siblings(cart) > 1`: {usages}"
+    return f"compare one of these measures to a number, as in `siblings(cart) > 1`: {usages}"

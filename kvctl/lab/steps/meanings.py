@@ -48,7 +48,7 @@ def write(cluster: SteppedCluster, words: Words) -> None:
         context = cluster.seen.get((knowing, key.encode()), b"")
         if not context:
             raise StepError(
-                f"{knowing} has no causal context for {key}",
+                f"{knowing} has no causal context for key {key!r}",
                 hint=f"read the key first with `get {quoted(key)} --as {quoted(knowing)}`",
             )
     request = cluster.put_request(key, value, kind=kind, context=context, w=words.number("w"))

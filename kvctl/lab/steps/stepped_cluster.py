@@ -326,7 +326,7 @@ class SteppedCluster(WatchedCluster):
 
     def crash(self, name: str) -> None:
         """kill -9, now."""
-        self.kill(name, "crashed (disk intact)")
+        self.kill(name, "crashed with its disk intact")
 
     def crash_storing(self, name: str, step: DeathStep) -> None:
         """Let a node die in the next turn in which it stores something."""

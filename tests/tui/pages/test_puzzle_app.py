@@ -21,12 +21,15 @@ def test_a_puzzle_is_solved_on_the_dashboard(tmp_path: Path) -> None:
         assert attempt.run.lines == [], "that is not allowed here"
         for step in ("put cart apples --via n1", "put cart pears --via n2", "settle"):
             assert app.story is not None
-            assert "Not yet: " in app.story.lines[-1].plain
+            assert "Not solved yet: " in app.story.lines[-1].plain
             app.run_command(step)
-        assert "Solved: " in app.story.lines[-2].plain
+        solved, phenomenon, cause, _ = (line.plain for line in app.story.lines)
+        assert solved.startswith("Solved: ")
+        assert phenomenon.startswith("This is a write conflict")
+        assert cause == attempt.puzzle.cause
         app.action_undo()
         await lab.settle()
-        assert "Not yet: " in app.story.lines[-1].plain
+        assert "Not solved yet: " in app.story.lines[-1].plain
 
     run_app(scenario, app)
     past = Progress(tmp_path).of("two-siblings")

@@ -27,26 +27,36 @@ def finding(script: str, claim: str) -> tuple[bool, str]:
 @pytest.mark.parametrize(
     ("script", "claim", "holds", "why"),
     [
-        ("put cart a --via n1\nget cart", "old(cart)", False, "so far recency holds"),
-        ("cluster r=1 w=1\nput cart a --via n1\nget cart --via n2", "old(cart)", True, "nothing"),
+        ("put cart a --via n1\nget cart", "old(cart)", False, "no stale reads of cart"),
+        (
+            "cluster r=1 w=1\nput cart a --via n1\nget cart --via n2",
+            "old(cart)",
+            True,
+            "read no value after the write of a",
+        ),
         ("put cart a\nsettle\nput cart a\nsettle\nget cart\nsettle", "old(cart)", False, ""),
         ("put cart a --blind\nput cart a --blind --as ann", "clients(cart) = 2", True, "and ann"),
         ("put cart a --via n1\nput cart b --blind --via n1", "siblings(cart) >= 2", True, "a | b"),
-        ("put cart a", "siblings(cart) > 1", False, "siblings(cart) is 1, not > 1"),
+        ("put cart a", "siblings(cart) > 1", False, "expected siblings(cart) > 1, got 1"),
         (
             LOSE_THE_ONLY_DISK,
             "lost(cart)",
             False,
-            "once all has settled, and n1 is still getting back",
+            "until the cluster converges: n1 is still rebuilding",
         ),
-        (LOSE_THE_ONLY_DISK + "settle 10s", "lost(cart)", True, "is lost: nothing is left"),
-        ("put cart a\ncrash n1", "lost(cart) = 0", False, "once all has settled, and n1 is down"),
-        ("put cart a\nsettle", "lost(cart) = 0", True, "so far durability holds"),
-        (LOSE_THE_ONLY_DISK.replace("wipe n1\n", ""), "lost(cart)", False, "its owners differ"),
-        ("crash n3\ntime 9s", "down(n3) > 1 and runs(n3) = 0", True, "n1 and n2 take n3 for down"),
-        ("cut n3 n1,n2\ntime 9s", "down(n3) by n3", False, "nobody takes n3 for down"),
-        ("crash n3\ntime 9s", "unnoticed(n3)", False, "n1 and n2 take n3 for down"),
-        ("crash n3\ncrash n2\ntime 9s", "unnoticed(n3)", False, "n2 must run, too"),
+        (LOSE_THE_ONLY_DISK + "settle 10s", "lost(cart)", True, "the replicas hold no value"),
+        (
+            "put cart a\ncrash n1",
+            "lost(cart) = 0",
+            False,
+            "until the cluster converges: n1 is down",
+        ),
+        ("put cart a\nsettle", "lost(cart) = 0", True, "no lost writes of cart"),
+        (LOSE_THE_ONLY_DISK.replace("wipe n1\n", ""), "lost(cart)", False, "the replicas differ"),
+        ("crash n3\ntime 9s", "down(n3) > 1 and runs(n3) = 0", True, "n1 and n2 consider n3 down"),
+        ("cut n3 n1,n2\ntime 9s", "down(n3) by n3", False, "n3 does not consider n3 down"),
+        ("crash n3\ntime 9s", "unnoticed(n3)", False, "n1 and n2 consider n3 down"),
+        ("crash n3\ncrash n2\ntime 9s", "unnoticed(n3)", False, "n2 must be running"),
     ],
 )
 def test_a_claim_says_why_it_holds_or_what_is_missing(
@@ -63,7 +73,7 @@ def test_a_write_that_is_lost_stays_lost() -> None:
     run.take("settle 1m")
     for node in ("n1", "n2", "n3"):
         run.take(f"get cart --via {node} -r 3")
-        assert "answers the client: nothing, from" in run.take("settle").said
+        assert "replied to the client: no value (read from" in run.take("settle").said
 
 
 def test_a_delete_that_two_nodes_forgot_does_not_keep_the_value_from_coming_back() -> None:
@@ -72,16 +82,16 @@ def test_a_delete_that_two_nodes_forgot_does_not_keep_the_value_from_coming_back
     compared = "restart n3\nrepair n1 n3\nsettle 10s\nrepair n2 n3\nsettle 10s\n"
     assert finding(begun + compared, "back(cart)")[0] is False
     back = finding(begun + forgotten + compared, "back(cart)")
-    assert back == (True, "the client delete (ok) had superseded apples, and it is back.")
+    assert back == (True, "apples reappeared after the delete was acknowledged")
 
 
 @pytest.mark.parametrize(
     ("claim", "message"),
     [
-        ("", "'' is no claim."),
-        ("siblings(cart) > many", "'siblings(cart) > many' is no claim."),
-        ("apples(cart)", "there is no 'apples' to claim."),
-        ("lost(cart) by n1", "lost takes no `by`."),
+        ("", "invalid assertion ''"),
+        ("siblings(cart) > many", "invalid assertion 'siblings(cart) > many'"),
+        ("apples(cart)", "unknown measure 'apples' in assertion"),
+        ("lost(cart) by n1", "lost(KEY) does not accept `by NODE`"),
     ],
 )
 def test_a_bad_claim_is_answered_with_the_possible_ones(claim: str, message: str) -> None:
@@ -99,5 +109,5 @@ def test_a_claim_about_a_node_that_is_not_there_names_it() -> None:
 def test_a_script_ends_where_something_else_was_expected() -> None:
     with pytest.raises(RefutedError) as caught:
         read_script("put cart a\nexpect siblings(cart) > 1\nget cart", "f").played()
-    assert caught.value.message.startswith("line 2 of f, 'expect siblings(cart) > 1': ")
+    assert caught.value.message.startswith("line 2 of f ('expect siblings(cart) > 1'): ")
     assert exit_code_of(caught.value) == ExitCode.NO

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from functools import cache
 
 import pytest
@@ -12,14 +13,14 @@ from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.script import read_script
 
 SHOWN = {
-    "gossip": "n1 has newer heartbeats of n2 and n3.",
-    "hint": "n2 stores cart = apples, and tells n4 that it has it now.",
-    "join": "n4 stores 14 keys",
-    "merkle": "merged 1 key with n3",
-    "quorum": "n3 has 2 of 2 answers needed, and answers the client: apples, from n3 and n1.",
-    "siblings": "n3 stores cart = milk | bread",
-    "suspicion": "n2 has newer heartbeats of n1, and considers n3 down.",
-    "truncation": "v8, with 6 entries in its version vector, shortened the version vector of cart",
+    "gossip": "n1 received newer heartbeats for n2 and n3",
+    "hint": "n2 stored cart = apples; n2 sent n4 an acknowledgment of the hinted write",
+    "join": "n4 stored 14 keys",
+    "merkle": "repaired 1 key with n3",
+    "quorum": "2 required responses; n3 replied to the client: apples (read from n3 and n1)",
+    "siblings": "n3 stored cart = milk | bread",
+    "suspicion": "n2 received newer heartbeats for n1; n2 marked n3 down",
+    "truncation": "n1 stored cart = v8 (6 vector clock entries)",
 }
 """What some step of each has to say."""
 
@@ -48,5 +49,7 @@ def test_a_diagram_has_the_messages_of_its_run(name: str) -> None:
     assert any(arrow in line for line in lines for arrow in ("->>", "-x"))
     assert all(len(line) < 700 for line in lines)
     assert not [line for line in lines if "..." in line], "no sentence is cut off"
-    assert not [line for line in lines if "= had" in line], "an answer is no value"
+    assert not [line for line in lines if re.search("= (no )?previous value", line)], (
+        "an answer is no value"
+    )
     assert all(line.endswith("(lost)") for line in lines if "-xp" in line)

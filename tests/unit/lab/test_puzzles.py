@@ -37,13 +37,33 @@ def test_puzzles_are_numbered_and_have_what_a_newcomer_needs() -> None:
         assert any(line.startswith("# ") for line in one.solution)
 
 
+@pytest.mark.parametrize("puzzle", PUZZLES, ids=lambda one: one.name)
+def test_a_puzzle_has_a_lesson_that_its_task_does_not_reveal(puzzle: Puzzle) -> None:
+    assert all(line[0].isupper() and line.endswith(".") for line in puzzle.lesson)
+    assert puzzle.phenomenon not in puzzle.task
+    assert puzzle.cause not in puzzle.task
+
+
+@pytest.mark.parametrize(
+    ("name", "term"),
+    [
+        ("old-value", "stale read"),
+        ("lost-write", "lost write"),
+        ("back-in-time", "monotonic reads violation"),
+        ("no-single-copy", "linearizability"),
+    ],
+)
+def test_a_lesson_names_the_anomaly_in_standard_terms(name: str, term: str) -> None:
+    assert term in puzzle_named(name).lesson[0]
+
+
 @pytest.mark.parametrize(
     ("name", "line", "message"),
     [
-        ("two-siblings", "put cart a --blind", "--blind is not allowed in this puzzle."),
-        ("sloppy", "get cart --r 1", "-r is not allowed in this puzzle."),
-        ("sloppy", "set r=1", "set is not allowed in this puzzle."),
-        ("sloppy", "cluster r=1", "this puzzle has another cluster."),
+        ("two-siblings", "put cart a --blind", "--blind is not allowed in this puzzle"),
+        ("sloppy", "get cart --r 1", "-r is not allowed in this puzzle"),
+        ("sloppy", "set r=1", "set is not allowed in this puzzle"),
+        ("sloppy", "cluster r=1", "the `cluster` line does not match this puzzle's settings"),
     ],
 )
 def test_an_attempt_keeps_to_the_rules_of_its_puzzle(name: str, line: str, message: str) -> None:
@@ -73,5 +93,5 @@ def test_progress_keeps_hints_and_the_shortest_solution(tmp_path: Path) -> None:
 
 def test_a_damaged_record_of_progress_is_named(tmp_path: Path) -> None:
     (tmp_path / "puzzles.json").write_bytes(b"{")
-    with pytest.raises(HomeError, match="is damaged"):
+    with pytest.raises(HomeError, match="is corrupt"):
         Progress(tmp_path)

@@ -12,6 +12,7 @@ import pytest
 
 from kvctl.lab.examples import EXAMPLES, example_text
 from kvctl.lab.steps.diagram import draw
+from kvctl.lab.steps.journal import EVENTS_MAX, Entry, EntryKind, event_lines
 from kvctl.lab.steps.run import FOLLOWERS, Run
 from kvctl.lab.steps.script import ScriptError, read_script
 from kvctl.lab.steps.settings import read_settings
@@ -35,21 +36,41 @@ def said(*steps: str, settings: str = "") -> list[str]:
 
 
 def test_a_put_is_told_from_the_client_to_the_quorum() -> None:
-    assert said(
-        "put cart apples --via n1", "deliver n1>n2 put", "deliver n2>n1", "deliver", "deliver"
-    ) == [
-        "n1 stores cart = apples, and sends it to n2 and n3.",
-        "n2 stores cart = apples, and tells n1 that it is stored.",
-        "n1 has 2 of 2 answers needed, and answers the client: stored by n1 and n2.",
-        "n3 stores cart = apples, and tells n1 that it is stored.",
-        "nothing changes.",
+    steps = ["put cart apples --via n1", "deliver n1>n2 put", "deliver n2>n1", "deliver", "deliver"]
+    assert [taken.events for taken in Run(None, steps).taken] == [
+        ("n1 stored cart = apples", "n1 sent the write for cart to n2 and n3"),
+        ("n2 stored cart = apples", "n2 sent n1 an acknowledgment for cart"),
+        ("n1 has 2 of 2 required responses", "n1 replied to the client: OK (stored on n1 and n2)"),
+        ("n3 stored cart = apples", "n3 sent n1 an acknowledgment for cart"),
+        ("nothing changed",),
     ]
+
+
+def test_events_of_different_nodes_are_in_chronological_order() -> None:
+    run = Run(None, ["put cart a --via n1", "drop n1>n3", "settle", "repair n1 n3"])
+    events = run.take("settle 1s").events
+    assert [event.split()[0] for event in events[:4]] == ["n3", "n1", "n3", "n1"]
+
+
+def test_a_long_step_keeps_its_first_and_last_events() -> None:
+    entries = [Entry(EntryKind.HAPPENED, "n1", f"stored k{number}") for number in range(100)]
+    lines = event_lines(entries)
+    assert (len(lines), lines[0], lines[-1]) == (EVENTS_MAX, "n1 stored k0", "n1 stored k99")
+    assert f"... {100 - (EVENTS_MAX - 1)} events omitted ..." in lines
+    assert not any("omitted" in line for line in event_lines(entries[:EVENTS_MAX]))
+
+
+def test_braces_in_a_key_are_printed_literally() -> None:
+    assert "n1 sent the write for {to} to n2 and n3" in Run().take("put {to} a --via n1").events
 
 
 def test_a_node_that_dies_before_it_answers_has_stored_the_write() -> None:
     run = read_script(CRASH).played()
-    assert run.taken[2].said.startswith("n2 stores cart = apples, and dies before sending;")
-    assert run.taken[4].said.endswith("answers the client: stored by n1 and n3.")
+    assert run.taken[2].events[:2] == (
+        "n2 stored cart = apples",
+        "n2 crashed after committing but before replying",
+    )
+    assert run.taken[4].events[-1] == "n1 replied to the client: OK (stored on n1 and n3)"
     nodes = {node.name: node for node in document_of(run).nodes}
     assert nodes["n2"].state == "down"
     assert nodes["n2"].copies["cart"].values == ["apples"]
@@ -77,8 +98,8 @@ def test_nodes_come_and_go_while_a_client_finds_all_it_wrote() -> None:
     run = Run(read_settings(["partitions=8"]))
     for step in ("fill 20 k$n", "add n4", "bench --time 2s", "settle 9s", "remove n4", "settle 9s"):
         run.take(step)
-    assert "every answer is right" in run.taken[2].said
-    assert run.take("scan k").said == "the client finds 20 keys."
+    assert "with 0 errors" in run.taken[2].said
+    assert run.take("scan k").said == "the scan returned 20 keys"
     assert [node.name for node in document_of(run).nodes] == ["n1", "n2", "n3"]
     with pytest.raises(StoreError, match="n4"):
         run.take("restart n4")
@@ -121,7 +142,9 @@ def test_a_client_counts_what_fails_while_it_measures() -> None:
     for name in ("n2", "n3"):
         run.cluster.time.after(0.5, partial(run.cluster.kill, name))
         run.cluster.time.after(0.8, partial(run.cluster.start, name))
-    assert "failed or were wrong" in run.take("bench").said
+    summary, sample = run.take("bench").events
+    assert "with 0 errors" not in summary
+    assert sample.startswith("first error: ")
 
 
 def test_the_name_of_a_message_chooses_it_among_those_that_are_alike() -> None:
@@ -132,7 +155,7 @@ def test_the_name_of_a_message_chooses_it_among_those_that_are_alike() -> None:
 
 def test_answers_of_all_data_centers_add_up() -> None:
     last = said("put cart a --via n1 -w each", "settle", settings="dc=aabb")[-1]
-    assert "has 4 of 4 answers needed" in last
+    assert "has 4 of 4 required responses" in last
 
 
 def test_the_first_line_puts_nodes_into_zones() -> None:
@@ -158,29 +181,32 @@ def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> No
         # Who asks again is not served twice.
         (
             ("put cart a --blind --via n1", "retry --via n2", "settle", "get cart", "settle"),
-            "answers the client: a, from",
+            "replied to the client: a (read from",
         ),
-        (("put cart a --via n1 --timeout 1s", "time 2s"), "1 of W=2 replicas acknowledged"),
+        (
+            ("put cart a --via n1 --timeout 1s", "time 2s"),
+            "1 of W=2 required replicas acknowledged",
+        ),
         (
             ("put cart a --via n1 --with-next", "put tea b --via n1", "deliver n1>n2"),
-            "n2 stores cart = a, stores tea = b, and tells n1 that it is stored.",
+            "n2 stored cart = a; n2 stored tea = b; n2 sent n1 an acknowledgment",
         ),
-        (("crash n2", "crash n3", "fill 5"), "of the keys k1 to k5, 0 are acknowledged."),
-        (("clock n2 5s --behind", "time 3s"), "corrects its clock by 5000 ms"),
-        (("clock n1 1h", "time 3s", "put cart a --via n2", "settle"), "answers the client: stored"),
-        (("slow n2 1s", "put a 1 --via n1", "put b 1 --via n1", "settle", "time"), "n2 stores b"),
-        (("time",), "6s pass, and nothing happens."),
-        (("cut n1 n2", "cut n1 n3", "heal f1"), "other links are still cut."),
-        (("backup n1", "crash n1", "restore n1"), "n1 has its disk back as it was at its backup."),
+        (("crash n2", "crash n3", "fill 5"), "wrote only 0 of 5 keys (k1 to k5)"),
+        (("clock n2 5s --behind", "time 3s"), "clock by 5000 ms"),
+        (("clock n1 1h", "time 3s", "put cart a --via n2", "settle"), "replied to the client: OK"),
+        (("slow n2 1s", "put a 1 --via n1", "put b 1 --via n1", "settle", "time"), "n2 stored b"),
+        (("time",), "time advanced by 6s with no events"),
+        (("cut n1 n2", "cut n1 n3", "heal f1"), "healed fault f1 (still active: f2)"),
+        (("backup n1", "crash n1", "restore n1"), "n1 was restored from its backup"),
         (
             ("put cart a", "settle", "damage n1 cart", "get cart --via n1 -r 3", "settle"),
-            "n1 stores cart = a",
+            "n1 stored cart = a",
         ),
-        (("pause n1", "add n4 --plan"), "copies of partitions would move."),
-        (("fill 2 x$n", "get x1", "settle"), "answers the client: v, from"),
-        (("disk n1 full", "put cart a --via n1"), "n1 takes no writes"),
-        (("disk n1 full", "disk n1 free", "put cart a --via n1"), "n1 stores cart = a"),
-        (("put cart a --via n1", "get cart --via n3 --repair blocking", "settle"), "n3 stores"),
+        (("pause n1", "add n4 --plan"), "would move 48 range replicas"),
+        (("fill 2 x$n", "get x1", "settle"), "replied to the client: v (read from"),
+        (("disk n1 full", "put cart a --via n1"), "n1 is not accepting writes"),
+        (("disk n1 full", "disk n1 free", "put cart a --via n1"), "n1 stored cart = a"),
+        (("put cart a --via n1", "get cart --via n3 --repair blocking", "settle"), "n3 stored"),
     ],
 )
 def test_what_clients_and_disks_do_is_a_step(steps: tuple[str, ...], last: str) -> None:
@@ -194,7 +220,7 @@ def test_what_other_clients_write_does_not_hide_a_retry() -> None:
         run.take(f"put cart {name} --as {name} --via n2")
         run.take("settle")
     run.take("retry --as ann --via n2")
-    assert "answers ann: stored by" in run.take("settle").said
+    assert "replied to ann: OK" in run.take("settle").said
 
 
 def test_a_retry_waits_until_what_a_dead_node_passed_on_cannot_replace_a_later_write() -> None:
@@ -203,8 +229,8 @@ def test_a_retry_waits_until_what_a_dead_node_passed_on_cannot_replace_a_later_w
         *("put cart new --via n2 --as ben", "deliver all n2>n3", "deliver n4>n3"),
         settings="nodes=4 r=1 w=1",
     )
-    assert "stores cart = old" not in told[-1]
-    assert told[2].startswith("the client waits until what n4 may have passed on has expired")
+    assert "stored cart = old" not in told[-1]
+    assert told[2].startswith("the client waited for any write forwarded by n4 to expire")
 
 
 def test_steps_back_that_were_prepared_repeat_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -242,33 +268,35 @@ def test_a_later_step_that_is_not_possible_stays_the_next_one() -> None:
 @pytest.mark.parametrize(
     ("text", "message", "hint"),
     [
-        ("put cart", "line 1 of f, 'put cart': that is too little for this step.", "usage: put"),
-        ("\ncluster nodes=3\n\nfly n1", "line 4 of f, 'fly n1': 'fly' is no step.", "deliver"),
-        ("put a 1\ndeliver n1>n9", "no message is 'n1>n9'", "possible here: deliver n1>"),
-        ("crash", "that is too little for this step.", "[--before-store]. possible here: crash"),
-        ("time 1s\ncluster nodes=5", "line 2 of f", "only the first line names the cluster."),
-        ("wipe n1", "n1 is running.", "crash n1 ends it."),
-        ("cluster nodes=x", "nodes must be a number", ""),
+        ("put cart", "line 1 of f ('put cart'): missing argument", "usage: put"),
+        ("\ncluster nodes=3\n\nfly n1", "line 4 of f ('fly n1'): unknown step 'fly'", "deliver"),
+        ("put a 1\ndeliver n1>n9", "message matches 'n1>n9'", "include `deliver n1>"),
+        ("crash", "missing argument", "[--before-store]; steps available at this point include"),
+        ("restart n1 n2", "unexpected argument 'n2'", "usage: restart NODE"),
+        ("bench --keys many", "--keys must be an integer", ""),
+        ("time 1s\ncluster nodes=5", "line 2 of f", "to the top of the script"),
+        ("wipe n1", "n1 is still running", "`crash n1`"),
+        ("cluster nodes=x", "nodes must be a non-negative integer", ""),
         ("cluster r=9", "R must be between 1 and N=3", ""),
         ("set w=9", "W must be between 1 and N=3", ""),
-        ("retry", "the client has not asked for anything yet.", "put"),
-        ("get cart --repair soon", "no repair is 'soon'.", "blocking"),
-        ("crash n1\nrestore n1", "there is no backup of n1.", "backup n1 makes one."),
-        ("damage n1 cart", "n1 has no copy of cart.", ""),
-        ("capacity n1=much", "a capacity is a number.", "n1=2"),
-        ("cancel", "nothing changes among the members.", ""),
-        ("disk n1 broken", "a disk is full or free.", "disk n1 full"),
+        ("retry", "the client has no request to retry", "put"),
+        ("get cart --repair soon", "unknown read repair mode 'soon'", "blocking"),
+        ("crash n1\nrestore n1", "n1 has no backup", "`backup n1`"),
+        ("damage n1 cart", "n1 does not store key 'cart'", ""),
+        ("capacity n1=much", "capacity must be a number", "n1=2"),
+        ("cancel", "no membership change is in progress", ""),
+        ("disk n1 broken", "unknown disk state 'broken'", "`full` or `free`"),
         ("cut n1 n2 --kind letters", "letters", "put-ack"),
-        ("heal f2", "there is no cut f2.", "no link is cut"),
-        ("cut n1 n2\nheal n1", "there is no cut n1.", "there are f1."),
-        ("put 'a b", "a quotation is not closed.", ""),
-        ("add n1", "there is a node n1 already.", ""),
-        ("remove n1 n2 n3", "no member that stays is running.", ""),
-        ("crash n2\nremove n2", "n2 cannot be reached.", "--lost"),
-        ("pause n1\nhints hold", "does not answer: it stands still", "resume NODE"),
-        ("cluster nodes.n1=2", "there is no setting nodes.n1.", ""),
-        (f"put cart a -w {2**64}", "-w must be a number below a million", ""),
-        ("crash n2\ncrash n3\nbench", "cannot write the keys to measure with", ""),
+        ("heal f2", "unknown fault ID 'f2'", "no links are cut"),
+        ("cut n1 n2\nheal n1", "unknown fault ID 'n1'", "IDs: f1"),
+        ("put 'a b", "unterminated quoted string", ""),
+        ("add n1", "node 'n1' already exists", ""),
+        ("remove n1 n2 n3", "a running node that will remain in the cluster", ""),
+        ("crash n2\nremove n2", "cannot reach n2", "--lost"),
+        ("pause n1\nhints hold", "is paused or too slow to respond", "resume NODE"),
+        ("cluster nodes.n1=2", "unknown setting 'nodes.n1'", ""),
+        (f"put cart a -w {2**64}", "-w must be an integer from 0 to 999999", ""),
+        ("crash n2\ncrash n3\nbench", "cannot preload the benchmark keys", ""),
     ],
 )
 def test_a_bad_line_is_named_with_what_would_be_possible(

@@ -16,7 +16,7 @@ def test_the_log_has_what_the_nodes_tell_and_goes_back_with_the_run() -> None:
     run.take("crash n3")
     run.take("time 9s")
     told = lookups.new_log_lines()
-    assert any(line.node == "n1" and "considers n3 down" in line.text for line in told)
+    assert any(line.node == "n1" and "marked n3 down" in line.text for line in told)
     assert all(line.text.startswith(line.at) for line in told)
     run.back(2)
     lookups.begin_again()

@@ -23,6 +23,19 @@ def test_steps_come_from_a_pipe_a_file_or_an_example(kvctl: Command, tmp_path: P
     assert "sequenceDiagram" in kvctl("lab", "hint", "-o", "mermaid").text
 
 
+def test_each_event_has_its_own_line_except_in_formats_with_one_record_per_step(
+    kvctl: Command,
+) -> None:
+    step = "put cart apples --via n1"
+    events = ["n1 stored cart = apples", "n1 sent the write for cart to n2 and n3"]
+    table = kvctl("lab", "-o", "table", stdin=step.encode()).text
+    assert table.splitlines()[:3] == [step, *(f"    {event}" for event in events)]
+    said = "; ".join(events)
+    assert kvctl("lab", stdin=step.encode()).text == f"{step}\t{said}\n"
+    document = kvctl("lab", "-o", "json", stdin=step.encode()).document
+    assert document["steps"] == [{"step": step, "said": said}]
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_steps_that_an_editor_of_windows_saved_are_the_same(kvctl: Command, encoding: str) -> None:
     steps = "cluster nodes=5\nput cart apples --via n1\n"
@@ -30,13 +43,13 @@ def test_steps_that_an_editor_of_windows_saved_are_the_same(kvctl: Command, enco
     assert kvctl("lab", stdin=saved) == kvctl("lab", stdin=steps.encode())
     packed = kvctl("lab", stdin=gzip.compress(saved))
     assert packed.code == 2
-    assert "compressed with gzip, not text" in packed.stderr
+    assert "compressed with gzip, not plain text" in packed.stderr
 
 
 def test_a_wrong_line_is_named_with_what_is_possible(kvctl: Command) -> None:
     wrong = kvctl("lab", stdin=b"put cart apples --via n1\ndeliver n3>n1\n")
     assert wrong.code == 2
-    assert "line 2 of the input" in wrong.stderr
+    assert "line 2 of stdin" in wrong.stderr
     assert "deliver n1>n2 put cart" in wrong.stderr
     assert "hint, join" in kvctl("lab", "no-such-file", stdin=b"").stderr
 
@@ -55,14 +68,17 @@ def test_a_scenario_that_needs_processes_is_refused_before_it_begins(
     )
     refused = kvctl("run", str(file), "--lab", stdin=b"")
     assert (refused.code, refused.text) == (2, "")
-    assert "the lab, which has no kvctl backup" in refused.stderr.replace("\n", " ")
+    assert "`kvctl backup`, which the lab does not support" in refused.stderr.replace("\n", " ")
 
 
 def test_steps_from_a_pipe_solve_a_puzzle(kvctl: Command) -> None:
     steps = b"cluster r=1 w=1\nput cart apples\nget cart --via n1\nget cart\n"
     played = kvctl("lab", "puzzles", "old-value", stdin=steps)
     assert played.code == 0, played.stderr
-    assert "solved in 2 steps: the client read nothing after" in played.text
+    assert "solved in 2 steps: the client read no value after" in played.text
+    name, cause = played.text.splitlines()[-2:]
+    assert name == "This is a stale read."
+    assert "quorums need not overlap" in cause
     assert "hint 1 of 2" in kvctl("lab", "puzzles", "1", "--hint").text
     [first, second, *_] = kvctl("lab", "puzzles", "-o", "json").document["puzzles"]
     assert (first["solved"], len(first["hints"])) == (True, 1)
@@ -72,15 +88,17 @@ def test_steps_from_a_pipe_solve_a_puzzle(kvctl: Command) -> None:
 def test_steps_from_a_pipe_that_do_not_solve_it_end_with_1(kvctl: Command) -> None:
     played = kvctl("lab", "puzzles", "1", stdin=b"# a try\nput cart apples\n")
     assert played.code == 1
-    assert "not solved: old(cart) is 0, not > 0" in played.text
+    assert "not solved: expected old(cart) > 0, got 0" in played.text
+    assert "This is a stale read." not in played.text
     wrong = kvctl("lab", "puzzles", "1", stdin=b"fly\n")
     assert wrong.code == 2
 
 
 def test_a_solution_is_played_with_its_explanation(kvctl: Command) -> None:
     played = kvctl("lab", "puzzles", "old-value", "--solution").text
-    assert "n2 has not heard of it." in played
-    assert "> get cart --via n2\nn2 asks n1 and n3 for a copy" in played
+    assert "n2 has not received the write." in played
+    assert "> get cart --via n2\n    n2 sent a read request for cart to n1 and n3\n" in played
+    assert "This is a stale read." in played
 
 
 def test_what_is_found_is_a_file_to_play(kvctl: Command) -> None:
@@ -94,7 +112,7 @@ def test_what_is_found_is_a_file_to_play(kvctl: Command) -> None:
 def test_a_search_in_vain_says_how_much_it_tried(kvctl: Command) -> None:
     found = kvctl("lab", "find", "clients(cart) > 9", "--runs", "2")
     assert (found.code, found.text) == (1, "")
-    assert "no way was found in 2 short runs with" in found.stderr
+    assert "no match found after 2 runs (" in found.stderr
     assert "search" not in found.stderr, "only a terminal shows how far it is"
 
 
@@ -103,4 +121,4 @@ def test_a_terminal_shows_how_far_a_search_is(
 ) -> None:
     monkeypatch.setattr("tests.cli.cli_run._Stream.isatty", lambda _: True)
     found = kvctl("lab", "find", "clients(cart) > 9", "--runs", "2")
-    assert re.search(r"search .*[1-9]\d* steps", found.stderr)
+    assert re.search(r"search: .*[1-9]\d* steps", found.stderr)
