@@ -136,4 +136,4 @@ def test_a_history_is_what_its_schema_says_and_every_field_is_explained() -> Non
         jsonschema.validate(line, schema)
     fields = schema["$defs"]["HistoryLine"]["properties"]
     assert "description" in fields["saw"]
-    assert fields["time"]["description"].startswith("Nanoseconds since the run began")
+    assert fields["time"]["description"].startswith("Nanoseconds since the start of the run")

@@ -50,13 +50,16 @@ class Result(msgspec.Struct, frozen=True):
     """The result of a demo or scenario, as printed by `-o json`."""
 
     scenario: str
+    """Name of the demo or scenario."""
     verdict: Verdict
+    """`holds` if the scenario passed, `no` if it failed, or `undecided` if it was inconclusive."""
     reason: str
     """Reason for the verdict."""
     steps: int
     """Number of steps that were run."""
     checks: list[CheckResult]
     seconds: float
+    """Elapsed time in seconds."""
 
 
 class Audience:

@@ -52,21 +52,22 @@ DIALECT = "https://json-schema.org/draft/2020-12/schema"
 
 
 class ClustersDocument(Document):
-    """`kvctl ls`."""
+    """The output of `kvctl ls`."""
 
     clusters: list[ClusterSummary]
 
 
 class FindingsDocument(Document):
-    """`kvctl doctor`."""
+    """The output of `kvctl doctor`."""
 
     findings: list[DoctorFinding]
 
 
 class SchemasDocument(Document):
-    """`kvctl schema` without a name."""
+    """The output of `kvctl schema` without a schema name."""
 
     schemas: list[str]
+    """Names of the available schemas."""
 
 
 SCHEMAS: dict[str, tuple[type, ...]] = {
@@ -128,7 +129,7 @@ def schema_of(name: str) -> dict[str, Any]:
     types = SCHEMAS.get(name.replace(" ", "-"))  # `node changes` is how the command is called
     if types is None:
         raise InvalidRequestError(
-            f"there is no schema {name!r}.", hint=f"there are {', '.join(sorted(SCHEMAS))}."
+            f"unknown schema {name!r}", hint=f"use one of: {', '.join(sorted(SCHEMAS))}"
         )
     forms, definitions = msgspec.json.schema_components(types, ref_template="#/$defs/{name}")
     structs = {one.__name__: one for one in structs_within(types)}
@@ -157,17 +158,20 @@ def _require_all(definition: dict[str, Any]) -> None:
 def schema(
     run: Invocation,
     name: Annotated[
-        str | None, "NAME", "Which document (default: list them).", lambda _: sorted(SCHEMAS)
+        str | None,
+        "NAME",
+        "Schema to print (default: list all schema names).",
+        lambda _: sorted(SCHEMAS),
     ] = None,
 ) -> None:
     """Print the JSON Schema of a command's -o json output.
 
-    A schema is always JSON, whatever -o says. Where a command prints JSON Lines, it is that of one
-    line. Fields may be added in later versions, and are never renamed.
+    The schema is always printed as JSON, regardless of -o. For a command that prints JSON Lines,
+    the schema describes a single line. Later releases may add fields, but never rename them.
 
     Examples:
-      kvctl schema                  the names
-      kvctl schema status > status.json
+      kvctl schema                         list the schema names
+      kvctl schema status > status.json    save the schema of `kvctl status`
     """
     if name is not None:
         run.out.content(msgspec.json.format(msgspec.json.encode(schema_of(name))) + b"\n")

@@ -26,19 +26,20 @@ class AutoscaleState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AutoscaleDocument(AutoscaleConfig, frozen=True, kw_only=True):
-    """`kvctl autoscale`: the settings, and what was found when it last looked."""
+    """The autoscaling settings and the latest load sample, as printed by `kvctl autoscale`."""
 
     running: bool
-    """Whether the process of autoscaling runs."""
+    """Whether the autoscaler process is running."""
     added: tuple[str, ...]
-    """The servers that autoscaling added. It removes no others."""
+    """Nodes that the autoscaler added. It removes only these nodes."""
     load: float
-    """1 is all that the servers can do."""
+    """Cluster load as a fraction of total capacity, where 1 means fully loaded."""
     why: str
+    """Reason for the latest scaling decision."""
     blocked: tuple[str, ...]
-    """Why nothing is done, though the load asks for it."""
+    """Reasons that the autoscaler cannot add or remove a node although the load calls for it."""
     age_ms: int | None
-    """Time since it last looked; null: it never did."""
+    """Milliseconds since the latest load sample, or null if none has been taken."""
 
 
 def read_state(directory: ClusterDirectory) -> AutoscaleState:

@@ -64,18 +64,23 @@ class ClusterStatus(StatusDocument, kw_only=True):
 
 
 class ClusterSummary(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One line of `kvctl ls`."""
+    """One cluster listed by `kvctl ls`."""
 
     name: str
     nodes: int
+    """Number of configured nodes."""
     running: int
-    """Nodes with a process, answering or not."""
+    """Number of nodes that have a running process, whether or not they respond."""
     ephemeral: bool = False
+    """Whether the cluster's data is deleted when the cluster stops."""
     expires_ms: int = 0
-    """Wall-clock milliseconds at which it stops itself; 0: never."""
+    """Time at which the cluster stops automatically, in milliseconds since the Unix epoch. 0 if it
+    has no time limit."""
     directory: str = ""
+    """Directory that contains the cluster's configuration and data."""
     problem: str = ""
-    """Why the cluster cannot be used, for example an unreadable cluster.json."""
+    """Reason that the cluster is unusable, such as an unreadable `cluster.json`. Empty if there is
+    no problem."""
 
 
 class UpReport(UpDocument, kw_only=True):
@@ -87,14 +92,17 @@ class UpReport(UpDocument, kw_only=True):
 
 
 class DoctorFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Something `doctor` found."""
+    """A problem found by `kvctl doctor`."""
 
     kind: str
-    """`stale_process`, `orphan_process`, `missing_registry`, `unreadable_config`, ..."""
+    """Problem type, such as `stale_process`, `orphan_process`, `missing_registry` or
+    `unreadable_config`."""
     subject: str
-    """The cluster, node or file it is about."""
+    """The affected cluster, node or file."""
     message: str
     fix: str
-    """What `--fix` does about it, or what a person has to do."""
+    """The action that `--fix` takes, or instructions for fixing the problem manually."""
     fixable: bool = True
+    """Whether `--fix` can fix the problem."""
     fixed: bool = False
+    """Whether this command fixed the problem."""

@@ -17,56 +17,74 @@ Belief = Annotated[str, Meta(pattern="^(up|suspect|down|left)$")]
 
 
 class Placement(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a node is, as the configuration has it."""
+    """A node's configured address and placement."""
 
     endpoint: str
+    """Address that clients connect to, as `tcp://HOST:PORT`."""
     zone: str
+    """Failure domain, such as a rack. Empty if the node is in a zone of its own."""
     capacity: float
+    """Relative weight, which determines the node's share of the ring."""
     dc: str = ""
-    """Its data center; absent if the cluster has none."""
+    """Data center name. Omitted if the cluster has no named data centers."""
 
 
 class NodeDocument(Placement, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A node. Figures that only an answer can give are null without one."""
+    """The status of one node. The counts are null if the node did not respond."""
 
     id: str
+    """Node name."""
     node: str
-    """The same as `id`, under the name that all other documents use."""
+    """Node name. Same as `id`, for consistency with the output of other commands."""
     state: NodeState
+    """`up`, `joining` (bootstrapping), `leaving` (decommissioning), `unresponsive` (running but not
+    responding), `paused`, `stopped` (shut down on request) or `dead` (should be running but is
+    not)."""
     pid: int | None
+    """Process ID, or null if the node is not running."""
     share: float
-    """Part of all replicas that it owns, 0 to 1."""
+    """Fraction of all virtual nodes that this node owns, from 0 to 1."""
     keys: int | None
+    """Estimated number of keys that the node stores."""
     hints: int | None
+    """Number of pending hints that the node stores for other nodes."""
     conflicts: int | None
+    """Number of keys on the node that have siblings."""
     reason: str = ""
-    """What is wrong; absent if nothing is."""
+    """Description of the node's problem. Omitted if there is none."""
 
 
 class StatusDocument(Document, kw_only=True):
-    """`kvctl status`."""
+    """The output of `kvctl status`."""
 
     cluster: str
     quorum: QuorumConfig
     epoch: int
+    """Topology epoch, which increases with each step of a membership change."""
     nodes: tuple[NodeDocument, ...]
     faults: tuple[str, ...] = ()
-    """The ids of the injected faults in force."""
+    """IDs of the active injected faults."""
     missing: tuple[str, ...] = ()
-    """Processes beside the nodes that should run and do not: gateway, autoscale."""
+    """Sidecar processes (`gateway`, `autoscale`) that should be running but are not."""
 
 
 class BeliefDocument(Document, kw_only=True):
-    """What a node believes about a member. For a member that left, only state and generation are
-    known."""
+    """One node's view of a member. A member that has left has only `state` and `generation`."""
 
     state: Belief
+    """Failure detector state: `up`, `suspect`, `down` or `left`."""
     generation: int
+    """The member's latest known generation, which increases each time it starts."""
     heartbeat: int | UnsetType = UNSET
+    """Latest heartbeat counter received from the member, directly or through gossip."""
     age_ms: int | UnsetType = UNSET
+    """Milliseconds since the member's heartbeat last advanced."""
     phi: float | UnsetType = UNSET
+    """Phi accrual suspicion level. A higher value means the member is more likely to be down."""
     uuid: str | UnsetType = UNSET
+    """Unique ID of the member's disk."""
     observers: tuple[str, ...] | UnsetType = UNSET
+    """Nodes that report the member as unresponsive."""
 
     @classmethod
     def of(cls, belief: MemberBelief) -> BeliefDocument:
@@ -76,76 +94,103 @@ class BeliefDocument(Document, kw_only=True):
 
 
 class GossipDocument(Document):
-    """`kvctl gossip`: viewer → member → belief."""
+    """The output of `kvctl gossip`."""
 
     views: dict[str, dict[str, BeliefDocument]]
+    """Each responding node's view of the cluster, keyed by that node and then by member."""
 
 
 class OwnerDocument(Document):
-    """What a node owns of the ring."""
+    """One node's share of the ring."""
 
     node: str
     replicas: int
+    """Number of token ranges that the node replicates (its virtual nodes)."""
     primaries: int
+    """Number of token ranges for which the node is the first replica in its data center."""
     share: float
+    """Fraction of all virtual nodes that this node owns, from 0 to 1."""
     target: float
-    """The share that its capacity entitles it to."""
+    """The node's ideal share, given its capacity and the placement constraints."""
     dc: str | UnsetType = UNSET
+    """Data center name. Omitted if the cluster has no named data centers."""
 
 
 class RingDocument(Document):
-    """`kvctl ring`."""
+    """The output of `kvctl ring`."""
 
     epoch: int
+    """Topology epoch, which increases with each step of a membership change."""
     hash: str
+    """Hexadecimal hash that identifies this version of the ring."""
     partitions: int
+    """Number of token ranges in the ring."""
     owners: list[OwnerDocument]
+    """The nodes and their shares of the ring."""
 
 
 class SlotDocument(Document):
-    """Who takes a replica when some nodes are away; null: nobody."""
+    """A primary replica and the node that would handle its requests."""
 
     primary: str
     node: str | None
+    """The primary replica itself if it is reachable, otherwise its fallback node. Null if no
+    fallback node is available."""
 
 
 class PlaceDocument(Document, kw_only=True):
-    """`kvctl where`: a line for each key."""
+    """The output of `kvctl where`, one line per key."""
 
     key: str
     partition: int
+    """Index of the token range that contains the key."""
     primaries: list[str]
+    """The key's primary replicas, in preference list order."""
     fallbacks: list[str]
+    """The key's fallback nodes, in the order in which they would be used."""
     dcs: dict[str, list[str]] | UnsetType = UNSET
-    """Its owners in each data center; absent if the cluster has none."""
+    """The key's primary replicas, grouped by data center. Omitted if the cluster has no named data
+    centers."""
     without: list[str] | UnsetType = UNSET
+    """Nodes assumed to be unreachable. Present only with `--without`."""
     slots: list[SlotDocument] | UnsetType = UNSET
-    """With `--without` only."""
+    """The node that would serve in place of each primary replica. Present only with `--without`."""
 
 
 class BlockedBy(Document):
-    """A node that a change waits for."""
+    """A node that a membership change is waiting for."""
 
     node: str
     why: str
+    """Reason for the wait."""
 
 
 class MovingDocument(Document):
-    """What a node still has to take in; null: nobody knows, as it does not answer or is behind."""
+    """The amount of data that remains to be streamed to a node."""
 
     node: str
     keys_left: int | None
+    """Estimated number of keys remaining. Null if the node did not respond or has an outdated
+    topology."""
     bytes_left: int | None
+    """Estimated number of bytes remaining. Null whenever `keys_left` is null."""
 
 
 class ChangesDocument(Document, kw_only=True):
-    """`kvctl node changes`."""
+    """The output of `kvctl node changes`."""
 
     epoch: int
+    """Latest topology epoch reported by any node."""
     phase: str
+    """`stable` (no ranges are moving), `pending` (new replicas are streaming data), `switched`
+    (reads use the new replicas) or `between` (one step of the change is complete and the next has
+    not started)."""
     nodes: tuple[MovingDocument, ...] = ()
+    """Streaming progress of the nodes that are receiving data or whose progress is unknown."""
     blocked_by: tuple[BlockedBy, ...]
+    """Nodes that the change is waiting for."""
     eta_ms: int | None = None
+    """Estimated milliseconds until streaming finishes, or null if there is no estimate."""
 
     @property
     def is_at_rest(self) -> bool:
@@ -154,21 +199,28 @@ class ChangesDocument(Document, kw_only=True):
 
 
 class PlanDocument(Document, kw_only=True):
-    """`--plan` of `kvctl node add`, `rm`, `replace` and `set`, and what such a command begins."""
+    """The plan printed by `kvctl node add`, `rm`, `replace` and `set`, with or without `--plan`."""
 
     version: str
-    """What `--commit` takes."""
+    """Plan identifier. Pass it to `--commit` to apply this plan."""
     epoch: int
+    """Topology epoch on which the plan is based."""
     moves: int
+    """Number of virtual nodes that move to another node."""
     keys: int
+    """Estimated number of keys to stream."""
     bytes: int
+    """Estimated number of bytes to stream."""
     shares: dict[str, ShareChange]
+    """Each node's share of the ring before and after the change, keyed by node name."""
     quorum: QuorumConfig
-    """In the end: in a small cluster, N follows the number of nodes."""
+    """Quorum settings after the change. In a small cluster, the replication factor changes with the
+    number of nodes."""
     partitions_lost: int
-    """With `--lost`: how many partitions keep no copy."""
+    """Number of token ranges that lose all their replicas when nodes are force-removed with
+    `--lost`."""
     keys_lost: int | None
-    """About how many keys are in them; null if no node can say."""
+    """Estimated number of keys in the lost token ranges, or null if there is no estimate."""
 
     @classmethod
     def of(
@@ -190,44 +242,50 @@ class PlanDocument(Document, kw_only=True):
 
 
 class GatewayDocument(Document):
-    """`kvctl gateway`."""
+    """The state of the Redis gateway, as printed by `kvctl gateway`."""
 
     running: bool
     port: int | None
-    """Where clients of Redis connect; null: there is no gateway."""
+    """Port that Redis clients connect to, or null if no gateway is configured."""
     password: bool
-    """Whether it asks for one."""
+    """Whether the gateway requires a password."""
     pid: int | None
+    """Process ID, or null if the gateway is not running."""
 
 
 class UpDocument(Document, kw_only=True):
-    """`kvctl up`."""
+    """The output of `kvctl up`."""
 
     cluster: str
     created: bool
+    """Whether this command created the cluster."""
     started: tuple[str, ...]
-    """Nodes that were started or resumed now; the others ran already."""
+    """Nodes that this command started or resumed. The others were already running."""
     nodes: tuple[str, ...]
+    """All nodes in the cluster."""
     quorum: QuorumConfig
     seconds: float
+    """Elapsed time in seconds."""
     announcements: tuple[str, ...] = ()
-    """Sentences a person should see, for example which quorum a small cluster was given."""
+    """Informational messages, such as the quorum settings chosen for a small cluster."""
     warnings: tuple[str, ...] = ()
-    """Sentences about nodes that serve, but not as they should."""
+    """Warnings about nodes that are serving requests but have a problem."""
 
 
 class DownDocument(Document):
-    """`kvctl down`."""
+    """The output of `kvctl down`."""
 
     cluster: str
     stopped: list[str]
+    """Nodes that this command stopped."""
     killed: list[str]
-    """Nodes that did not end in time."""
+    """Nodes that were killed because they did not shut down in time."""
     purged: bool
+    """Whether the cluster's data and configuration were deleted."""
 
 
 class ActedOnDocument(Document, kw_only=True):
-    """`kvctl start`, `stop`, `restart`, `kill`, `pause`, `resume`, `wipe`: the nodes concerned."""
+    """Nodes affected by `kvctl start`, `stop`, `restart`, `kill`, `pause`, `resume` or `wipe`."""
 
     started: list[str] | UnsetType = UNSET
     stopped: list[str] | UnsetType = UNSET
@@ -237,29 +295,37 @@ class ActedOnDocument(Document, kw_only=True):
     resumed: list[str] | UnsetType = UNSET
     wiped: list[str] | UnsetType = UNSET
     for_s: float | UnsetType = UNSET
-    """Seconds until it is undone automatically."""
+    """Seconds until the action is undone automatically. Present only with `--for`."""
 
 
 class WaitDocument(Document):
-    """`kvctl wait`."""
+    """The output of `kvctl wait`."""
 
     condition: str
+    """The condition that was met."""
     seconds: float
+    """Time spent waiting, in seconds."""
 
 
 class ErrorDetails(Document, kw_only=True):
-    """An error, with the exit code of the command."""
+    """The details of an error."""
 
     code: int
+    """Exit code of the command."""
     kind: str
+    """Stable, machine-readable error type, such as `not_found`."""
     message: str
+    """Human-readable description of the error. The wording can change between releases."""
     hint: str
+    """Suggested next step. Empty if there is none."""
     line: int | UnsetType = UNSET
-    """The line of the input of `kvctl load` that failed."""
+    """Input line number of the failed record. Present only in errors about a record being
+    imported."""
     key: str | UnsetType = UNSET
+    """Key of the failed record, if known."""
 
 
 class ErrorDocument(Document):
-    """Any command that fails, on stderr."""
+    """The error that a command prints to stderr when it fails."""
 
     error: ErrorDetails

@@ -14,204 +14,255 @@ Dot = tuple[str, int]
 
 
 class VersionDocument(Document, kw_only=True):
-    """One of the versions of a key."""
+    """One version of a key."""
 
     value: str | None
-    """Text, or base64 as `enc` says; null: the key is deleted."""
+    """The value, encoded as specified by `enc`. Null for a tombstone."""
     enc: Literal["utf-8", "base64"]
+    """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
     version: list[Dot]
-    """The version vector of all that is left of the key, the same for all siblings: a node keeps
-    one for the key, and of each sibling its dot. `kvctl why` shows what each write had seen."""
+    """The key's vector clock, as `[node, counter]` pairs. All siblings share this clock and are
+    distinguished by their dots. Run `kvctl why` to see the clock of each write."""
     dot: Dot
-    """What `kvctl resolve --pick` takes."""
+    """The `[node, counter]` pair that identifies the write that created this version. Pass it to
+    `kvctl resolve --pick` as `NODE:COUNTER`."""
     deleted: bool
+    """Whether this version is a tombstone."""
 
 
 class ReadAnswerDocument(Document, kw_only=True):
-    """What one node held when it answered a read."""
+    """One node's response to a read."""
 
     version: list[Dot] | None
-    """Null: it held no copy."""
+    """Vector clock of the node's record, as `[node, counter]` pairs. Null if the node had no record
+    of the key."""
     current: bool
-    """Whether the copy was up to date."""
+    """Whether the node's record was up to date."""
 
 
 class ExplanationDocument(Document, kw_only=True):
-    """How a read got its answer."""
+    """The nodes that took part in a read, and their responses."""
 
     partition: int
+    """Index of the token range that contains the key."""
     primaries: list[str]
+    """The key's primary replicas, in preference list order."""
     fallbacks: list[str]
+    """The key's fallback nodes, in the order in which they would be used."""
     unreachable: list[str]
+    """Primary replicas that the coordinator considered unreachable."""
     r: int
+    """Read quorum: the number of responses that the coordinator waited for."""
     answers: dict[str, ReadAnswerDocument]
+    """The responses, keyed by node name."""
     stand_ins: dict[str, str]
-    """Node → the primary it stands for."""
+    """Maps each fallback node used for this read to the primary replica that it substituted for."""
     silent: list[str]
+    """Nodes that had not responded when the read completed."""
     repair: list[str]
-    """Nodes that are sent what they miss."""
+    """Nodes that returned stale data and receive a read repair."""
 
 
 class GetDocument(Document, kw_only=True):
-    """`kvctl get`, the lines of `kvctl scan`, and a `kvctl resolve` that writes nothing."""
+    """The output of `kvctl get`, of each `kvctl scan` line, and of a no-op `kvctl resolve`."""
 
     key: str
     found: bool
+    """Whether the key has a value."""
     siblings: list[VersionDocument]
+    """The key's current versions. More than one indicates a conflict."""
     context: str
-    """To be passed to `--context` of the next write."""
+    """Opaque causal context. Pass it to `--context` on the next write to replace exactly these
+    versions."""
     coordinator: str
+    """The node that coordinated the read."""
     replied: list[str]
+    """Nodes whose responses were merged into the result."""
     degraded: bool
+    """Whether at least one primary replica was unavailable for the read."""
     explanation: ExplanationDocument | UnsetType = UNSET
+    """Details of how the read was served. Present only with `--explain`."""
 
 
 class PutDocument(Document, kw_only=True):
-    """`kvctl put`, `del` and `resolve`."""
+    """The output of `kvctl put`, `del` and `resolve`."""
 
     key: str
     context: str
+    """Opaque causal context. Pass it to `--context` on the next write to replace this version."""
     version: list[Dot]
+    """The write's vector clock, as `[node, counter]` pairs."""
     siblings: int
-    """How many versions are left."""
+    """Number of versions of the key on the coordinator after the write. More than 1 indicates a
+    conflict."""
     coordinator: str
+    """The node that coordinated the write."""
     acked: list[str]
+    """Nodes that had stored the write when it was acknowledged."""
     hinted: dict[str, str]
-    """Holder of a hint → the primary it stands for."""
+    """Maps each fallback node that acknowledged the write to the primary replica that it stored a
+    hint for."""
     degraded: bool
+    """Whether at least one primary replica was unavailable for the write."""
     found: bool | UnsetType = UNSET
-    """False: the key that was to be deleted had never been written. Else absent."""
+    """False if `kvctl del` was given a key that had never been written. Omitted otherwise."""
 
 
 class KeyDocument(Document):
-    """A line of `kvctl scan --keys-only`."""
+    """One line of `kvctl scan --keys-only`."""
 
     key: str
 
 
 class ConflictDocument(Document):
-    """A line of `kvctl conflicts`."""
+    """One line of `kvctl conflicts`."""
 
     key: str
     siblings: list[VersionDocument]
+    """The key's concurrent versions."""
 
 
 class RecordContent(Document, kw_only=True):
-    """A value, or siblings."""
+    """The content of a record: either a single value or a list of siblings."""
 
     value: str | UnsetType | None = UNSET
+    """The value, encoded as specified by `enc`. Omitted if the key has siblings."""
     enc: Literal["utf-8", "base64"] | UnsetType = UNSET
+    """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
     siblings: list[VersionDocument] | UnsetType = UNSET
+    """The key's concurrent versions. Present instead of `value` and `enc` if there is more than
+    one."""
 
 
 class RecordDocument(RecordContent, kw_only=True):
-    """A line of `kvctl dump`."""
+    """One line of `kvctl dump`."""
 
     key: str
 
 
 class BinaryKeyDocument(RecordContent, kw_only=True):
-    """The same, if another store has a key that is no UTF-8 text."""
+    """One line of `kvctl dump` for a key from an external store that is not valid UTF-8."""
 
     key_base64: str
+    """The key, encoded as base64."""
 
 
 class LoadDocument(Document):
-    """`kvctl load`: counts of records."""
+    """The output of `kvctl load` and `kvctl restore`."""
 
     loaded: int
+    """Number of records stored."""
     refused: int
+    """Number of records rejected."""
     indeterminate: int
-    """May or may not have been stored."""
+    """Number of records that may or may not have been stored."""
     seconds: float
+    """Elapsed time in seconds."""
     differing: int | UnsetType = UNSET
-    """Keys that another store has otherwise than they were sent, or that it could not read back."""
+    """Number of keys that had a different value or could not be read when they were verified after
+    the import. Present only with `--target`."""
 
 
 class DefinitionDocument(Document):
-    """`kvctl load --dry-run`."""
+    """The output of `kvctl load --dry-run`."""
 
     definition: list[str]
-    """The statements that would make what another store needs to hold records."""
+    """Statements that would create the required schema in the external store."""
 
 
 class BackupDocument(Document):
-    """`kvctl backup`."""
+    """The output of `kvctl backup`."""
 
     directory: str
+    """Directory that contains the backup."""
     keys: int
+    """Number of keys backed up."""
     siblings: int
-    """Keys with several versions."""
+    """Number of keys that have siblings."""
     bytes: int
-    """Size of the file of records."""
+    """Size of the backup's data file in bytes."""
     seconds: float
+    """Elapsed time in seconds."""
 
 
 class WriteDocument(Document, kw_only=True):
-    """An acknowledged write, from the events of the nodes."""
+    """An acknowledged write, reconstructed from the nodes' event logs."""
 
     at: int
-    """Wall-clock milliseconds."""
+    """Time of the write, in milliseconds since the Unix epoch."""
     node: str
-    """Who coordinated it."""
+    """The node that coordinated the write."""
     op: str
     """`put` or `del`."""
     dot: Dot
+    """The `[node, counter]` pair that identifies the write."""
     version: list[Dot]
-    """Its version vector: the writes it had seen, itself included."""
+    """The write's vector clock, as `[node, counter]` pairs. It covers the write itself and its
+    causal history."""
     replaced: list[Dot]
-    """Versions that it replaced."""
+    """Dots of the versions that the write superseded."""
     beside: list[Dot]
-    """Versions that it had not seen. They stayed beside it as siblings."""
+    """Dots of the concurrent versions that remained as siblings."""
     acked: list[str]
+    """Nodes that had stored the write when it was acknowledged."""
     hinted: dict[str, str]
+    """Maps each fallback node that acknowledged the write to the primary replica that it stored a
+    hint for."""
 
 
 class ChangeDocument(Document, kw_only=True):
-    """`kvctl watch`: a write that was told of."""
+    """One line of `kvctl watch`, which describes one write."""
 
     at: int
-    """Wall-clock milliseconds."""
+    """Time of the write, in milliseconds since the Unix epoch."""
     node: str
-    """Who coordinated it."""
+    """The node that coordinated the write."""
     key: str
     op: str
     """`put` or `del`."""
     dot: Dot
+    """The `[node, counter]` pair that identifies the write."""
     sure: bool
-    """Whether the client was told that it is stored."""
+    """True if the write was acknowledged to the client, or false if its outcome was
+    indeterminate."""
     now: list[VersionDocument] | None
-    """The versions a moment later; null: they were not read."""
+    """The key's versions, read shortly after the write. Null if the key was not read, for example
+    with `--keys-only`."""
     position: str
-    """What `--after` goes on from."""
+    """Position in the change stream. Pass it to `--after` to resume after this write."""
 
 
 class StoryDocument(Document):
-    """`kvctl why`."""
+    """The output of `kvctl why`."""
 
     key: str
     writes: list[WriteDocument]
+    """The recorded writes to the key."""
 
 
 class LogLineDocument(Document):
-    """`kvctl logs`."""
+    """One line of `kvctl logs`."""
 
     node: str
     at: str
-    """ISO 8601, UTC."""
+    """Timestamp in ISO 8601 format, in UTC."""
     line: str
+    """Text of the log line."""
 
 
 class EventDocument(msgspec.Struct, kw_only=True):
-    """`kvctl events`. What else an event has depends on its kind."""
+    """One line of `kvctl events`. Each kind of event has additional fields."""
 
     at: int
-    """Wall-clock milliseconds."""
+    """Time of the event, in milliseconds since the Unix epoch."""
     node: str
+    """The node that recorded the event."""
     generation: int
-    """Starts of the node."""
+    """The node's generation, which increases each time it starts."""
     seq: int
-    """Counts the events of a generation."""
+    """Sequence number of the event within the node's generation."""
     kind: str
+    """Event type, such as `key_written`."""
     clock: dict[str, int]
-    """Node → how many of its events came before this or are it."""
+    """Vector clock of the event, with a counter for each node. Compare two clocks to determine
+    whether one event causally precedes the other."""

@@ -8,75 +8,102 @@ from kvctl.output.documents.document import Document
 
 
 class BenchDocument(Document, kw_only=True):
-    """`kvctl bench`. Latencies are null when no operation succeeded."""
+    """The output of `kvctl bench`. Latency percentiles are null if no operation succeeded."""
 
     workload: str
     ops: int
+    """Number of successful operations during the measurement."""
     errors: int
+    """Number of failed operations."""
     seconds: float
+    """Duration of the measurement in seconds."""
     ops_per_s: float
+    """Successful operations per second."""
     p50_ms: float | None
+    """Median latency in milliseconds."""
     p95_ms: float | None
+    """95th percentile latency in milliseconds."""
     p99_ms: float | None
+    """99th percentile latency in milliseconds."""
     in_flight: int
-    """Over all clients."""
+    """Maximum number of requests in flight, summed over all clients."""
     clients: int
+    """Number of client processes."""
     echo_per_s: float | None
-    """Null without the yardstick."""
+    """Throughput of the TCP echo baseline, in round trips per second. Null without
+    `--yardstick`."""
     echo_ms: float | None
+    """Median round-trip time of the TCP echo baseline, in milliseconds. Null without
+    `--yardstick`."""
 
 
 class FaultHits(Document):
-    """Faults of one kind, and how much they touched."""
+    """The combined effect of all injected faults of one kind."""
 
     kind: str
     hits: int
+    """Number of messages or processes that the faults affected."""
 
 
 class ViolationDocument(Document):
-    """Something that happened although a guarantee forbids it."""
+    """A violation of a guarantee."""
 
     guarantee: str
+    """Name of the violated guarantee."""
     key: str
     what: str
+    """Description of the violation."""
     operations: list[int]
-    """Indices in the history at which they began."""
+    """The operations involved, each identified by the `index` of its `invoke` line in the
+    history."""
 
 
 class JudgementDocument(Document, kw_only=True):
-    """The verdict on one guarantee."""
+    """The result of checking one guarantee."""
 
     name: str
     promised: bool
+    """Whether the store is expected to provide this guarantee. If false, violations do not affect
+    the overall verdict."""
     result: Literal["valid", "invalid", "unknown"]
+    """`invalid` if a violation was found, `unknown` if the check was incomplete or had no
+    operations to check, and `valid` otherwise."""
     looked_at: int
-    """Operations that could be judged."""
+    """Number of operations checked."""
     violations: int
+    """Number of violations found."""
     example: str | None
+    """Description of the first violation, or null if there were none."""
     gave_up: str | None
-    """Why not all could be judged."""
+    """Reason that the check is incomplete, or null if it ran to completion."""
 
 
 class VerdictDocument(Document, kw_only=True):
-    """`kvctl check`."""
+    """The output of `kvctl check`."""
 
     verdict: Literal["valid", "invalid", "unknown"]
+    """Overall result for the guarantees that the store is expected to provide."""
     why: str
+    """Reason for the verdict."""
     operations: dict[str, int]
-    """By outcome: `ok`, `fail`, `info`."""
+    """Number of operations by outcome: `ok` (succeeded), `fail` (had no effect) and `info`
+    (indeterminate)."""
     faults: list[FaultHits]
+    """The injected faults, grouped by kind."""
     violations: list[ViolationDocument]
+    """Violations of the guarantees that the store is expected to provide."""
     guarantees: list[JudgementDocument]
+    """The result for each guarantee that was checked."""
 
 
 class DemoDocument(Document):
-    """A scenario that can be played."""
+    """A demo that `kvctl demo` can run."""
 
     name: str
     summary: str
 
 
 class DemosDocument(Document):
-    """`kvctl demo` without a name."""
+    """The output of `kvctl demo` without a demo name."""
 
     demos: list[DemoDocument]

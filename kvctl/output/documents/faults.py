@@ -7,52 +7,69 @@ from kvctl_node.protocol.link_fault import LinkFault
 
 
 class FaultsDocument(Document):
-    """`kvctl faults`."""
+    """The output of `kvctl faults`."""
 
     faults: tuple[LinkFault, ...]
+    """The active network faults."""
 
 
 class InjectedDocument(LinkFault, frozen=True, kw_only=True):
-    """`kvctl partition`, `isolate` and `link`."""
+    """The network fault injected by `kvctl partition`, `isolate` or `link`."""
 
     told: tuple[str, ...]
-    """Nodes that apply the fault."""
+    """Nodes that have applied the fault."""
     later: tuple[str, ...]
-    """Nodes that did not answer. They apply the fault as soon as they run again."""
+    """Nodes that did not respond. They apply the fault when they start or resume."""
 
 
 class HealedDocument(Document):
-    """`kvctl heal`."""
+    """The output of `kvctl heal`."""
 
     healed: tuple[LinkFault, ...]
+    """The faults that were removed."""
     later: tuple[str, ...]
+    """Nodes that did not respond. The faults are removed from them when they resume."""
 
 
 class SideOutlook(Document, kw_only=True):
-    """What a set of nodes that reach each other can do. The numbers are partitions of the ring."""
+    """The predicted availability on one side of a network partition."""
 
     nodes: tuple[str, ...]
+    """Nodes on this side."""
     through: tuple[str, ...]
-    """The nodes that reach exactly these: all of them, unless sides overlap."""
+    """Coordinators that can reach exactly the nodes on this side. Same as `nodes` unless sides
+    overlap."""
     writes_full: int
-    """All their owners are on this side, with all data."""
+    """Number of token ranges that accept writes and have all their primary replicas on this side,
+    none of them rebuilding."""
     writes_degraded: int
-    """They take writes, but an owner is missing, or is being rebuilt."""
+    """Number of token ranges that accept writes although a primary replica is unreachable or
+    rebuilding."""
     no_writes: int
+    """Number of token ranges that cannot reach a write quorum."""
     reads: int
-    """Every key can be read."""
+    """Number of token ranges in which every key is readable."""
     reads_stand_ins: int
-    """Only the keys that stand-ins hold can be read."""
+    """Number of token ranges in which only the keys stored on fallback nodes are readable."""
     no_reads: int
+    """Number of token ranges in which no key is readable."""
 
 
 class ClusterOutlook(Document, kw_only=True):
-    """`kvctl partition --dry-run` and `isolate --dry-run`: the best any client could have."""
+    """The availability predicted by `kvctl partition --dry-run` or `kvctl isolate --dry-run`."""
 
     partitions: int
+    """Number of token ranges in the ring."""
     full: int
+    """Number of token ranges that accept writes on a side that has all their primary replicas, none
+    of them rebuilding."""
     degraded: int
+    """Number of token ranges that accept writes on at least one side, but only with a primary
+    replica unreachable or rebuilding."""
     no_write: int
+    """Number of token ranges that cannot reach a write quorum on any side."""
     no_read: int
-    """Partitions in which no key is certain to be readable."""
+    """Number of token ranges that cannot reach a read quorum of primary replicas on any side. Keys
+    stored on fallback nodes may still be readable."""
     sides: tuple[SideOutlook, ...]
+    """The predicted availability on each side of the network partition."""

@@ -6,90 +6,94 @@ from kvctl.output.documents.document import Document
 
 
 class LabStep(Document):
-    """A step that was taken."""
+    """A lab step that was run."""
 
     step: str
-    """As it stands in the file."""
+    """The step as written in the script."""
     said: str
-    """What it changed, in one sentence."""
+    """The events that the step caused, separated by semicolons."""
 
 
 class LabMessage(Document):
-    """A message that is still under way."""
+    """A message in flight in the simulated network."""
 
     sender: str
     receiver: str
     kind: str
+    """Message type, such as `put` or `hint`."""
     key: str
-    """"" if it is about none."""
+    """The key that the message refers to. Empty if there is none."""
     text: str
-    """What it carries, in words."""
+    """Human-readable summary of the message's contents."""
     name: str
-    """The words by which a step names it."""
+    """The name used to select this message in a lab step."""
 
 
 class LabCopy(Document):
-    """What a node's disk holds of a key."""
+    """The record that a node stores for a key."""
 
     values: list[str | None]
-    """Of all its versions; null for a delete."""
+    """The value of each sibling. A null element is a tombstone."""
     version: list[tuple[str, int]]
-    """The version vector: (node, count) pairs."""
+    """The record's vector clock, as `[node, counter]` pairs."""
 
 
 class LabNode(Document):
-    """A node."""
+    """The state of a simulated node."""
 
     name: str
     state: str
     """`up` or `down`."""
     beliefs: dict[str, str]
-    """What it thinks of the others: `up`, `suspect`, `down` or `left`."""
+    """This node's failure detector state for each peer: `up`, `suspect`, `down` or `left`."""
     hints: dict[str, list[str]]
-    """Node → the keys of the writes that are kept for it."""
+    """Keys for which this node stores pending hints, grouped by target node."""
     copies: dict[str, LabCopy]
+    """The records that this node stores, by key."""
 
 
 class LabDocument(Document):
-    """A whole run."""
+    """The steps and final state of a lab run, as printed by `kvctl lab --script`."""
 
     cluster: str
-    """The first line of its file."""
+    """The first line of the lab script, which defines the cluster settings."""
     time_ms: int
-    """How much time has passed in it."""
+    """Elapsed simulated time in milliseconds."""
     steps: list[LabStep]
     nodes: list[LabNode]
     messages: list[LabMessage]
-    """In sending order."""
+    """Messages still in flight, in the order in which they were sent."""
 
 
 class LabWay(Document):
-    """What `kvctl lab find` has found."""
+    """The output of `kvctl lab find`."""
 
     claim: str
+    """The assertion that the search tried to satisfy."""
     runs: int
-    """How many short runs were tried."""
+    """Number of simulation runs tried."""
     steps: int
-    """How many steps they had together."""
+    """Total number of steps across all runs."""
     script: str | None
-    """A file to play, at whose end the claim holds; null if there was no way."""
+    """A lab script that ends in a state that satisfies the assertion, or null if none was found."""
 
 
 class LabPuzzle(Document):
-    """A puzzle."""
+    """A lab puzzle and your progress on it."""
 
     number: int
     name: str
     title: str
     task: str
+    """Instructions for the puzzle."""
     goal: str
-    """The claim that has to hold."""
+    """The assertion that must hold for the puzzle to be solved."""
     solved: bool
     hints: list[str]
-    """Those that were shown so far."""
+    """The puzzle hints revealed so far."""
 
 
 class LabPuzzles(Document):
-    """What `kvctl lab puzzles` lists."""
+    """The output of `kvctl lab puzzles` without a puzzle name."""
 
     puzzles: list[LabPuzzle]

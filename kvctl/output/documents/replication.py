@@ -10,16 +10,22 @@ from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow
 
 
 class HintsDocument(Document, kw_only=True):
-    """`kvctl hints` and `kvctl handoff`."""
+    """The output of `kvctl hints` and `kvctl handoff`."""
 
     total: int
+    """Total number of pending hints."""
     queues: tuple[HintQueueRow, ...]
+    """Pending hints, with one entry per pair of storing node and target."""
     dropped: int
+    """Number of hints discarded since the nodes started. Anti-entropy repair delivers those writes
+    instead."""
     silent: tuple[str, ...] = ()
-    """Nodes that did not answer: what they keep is not in here."""
+    """Nodes that did not respond. Their hints are not included."""
 
 
 class RepairDocument(Document):
-    """`kvctl repair`."""
+    """The output of `kvctl repair`."""
 
     pairs: tuple[ComparisonRow, ...]
+    """The anti-entropy exchange for each pair of nodes. The `merkle` schema describes the
+    fields."""

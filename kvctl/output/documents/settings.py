@@ -11,61 +11,79 @@ from kvctl_node.config import QuorumConfig
 
 
 class ConfigCheckDocument(Document):
-    """`kvctl config check`; an invalid file is an error instead."""
+    """The output of `kvctl config check` for a valid configuration file."""
 
     file: str
     valid: bool
+    """Always true. An invalid file produces an error instead."""
     nodes: list[str]
+    """Names of the nodes that the file defines."""
     quorum: QuorumConfig
 
 
 class QuorumChange(Document):
-    """`kvctl config set`."""
+    """The output of `kvctl config set`."""
 
     quorum: QuorumConfig
+    """Quorum settings after the change."""
     confirmed: tuple[str, ...]
-    """Nodes that use the new quorum now."""
+    """Nodes that have applied the new quorum settings."""
     unconfirmed: tuple[str, ...]
-    """Nodes that learn it when they next start."""
+    """Nodes that will apply the new quorum settings when they next start."""
     at_start: dict[str, Any] | UnsetType = UNSET
-    """Other settings that were changed: each node uses them from its next start on."""
+    """New values of the changed settings that take effect only when a node restarts."""
 
 
 class SettingDocument(Document):
-    """`kvctl config get`: a line for each setting."""
+    """The output of `kvctl config get`, one line per setting."""
 
     name: str
     value: Any
 
 
 class GuaranteeDocument(Document):
-    """Something that a setting guarantees, or does not."""
+    """A guarantee, and whether the configuration provides it."""
 
     name: str
     holds: bool
+    """Whether the configuration provides the guarantee."""
     text: str
+    """Explanation of the guarantee under this configuration."""
 
 
 class LevelDocument(Document):
-    """What a level of requests means where there are several data centers."""
+    """The behavior of one consistency level in a cluster with multiple data centers."""
 
     level: str
+    """`local`, `quorum` or `each`."""
     is_default: bool
+    """Whether this is the cluster's default consistency level."""
     waits_for: str
+    """Description of the replicas that reads and writes wait for."""
     sees: str
+    """Description of the writes that a read is guaranteed to see."""
     dark: str
-    """What happens while no node of a data center can be reached."""
+    """Description of the behavior during a data center outage."""
 
 
 class ExplainDocument(Document, kw_only=True):
-    """`kvctl config explain`."""
+    """The output of `kvctl config explain`."""
 
     n: int
+    """Replication factor."""
     r: int
+    """Read quorum."""
     w: int
+    """Write quorum."""
     mode: str
+    """Quorum mode: `sloppy` or `strict`."""
     durability: str
+    """`os` if acknowledged writes survive a process crash, or `fsync` if they also survive a power
+    failure."""
     read_failures_tolerated: int
+    """Number of a key's replicas that can fail while the rest still form a read quorum (N - R)."""
     write_failures_tolerated: int
+    """Number of a key's replicas that can fail while the rest still form a write quorum (N - W)."""
     guarantees: list[GuaranteeDocument]
     levels: list[LevelDocument] | UnsetType = UNSET
+    """The behavior of each consistency level. Omitted if the cluster has no named data centers."""

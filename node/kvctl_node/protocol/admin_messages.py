@@ -61,10 +61,11 @@ class HintQueueRow(msgspec.Struct, frozen=True, kw_only=True):
     target: str
     """The node that the hints are for, or `@NAME` for all replicas in another data center."""
     count: int
+    """Number of pending hints."""
     bytes: int = 0
-    """Total size of the hinted objects."""
+    """Total size of the hinted objects in bytes."""
     oldest_ms: int = 0
-    """Age of the oldest hint."""
+    """Age of the oldest hint in milliseconds."""
     delivered: int = 0
     """Number of hints delivered to the target since the node started."""
     held: bool = False
@@ -120,19 +121,23 @@ class ComparisonRow(msgspec.Struct, frozen=True, kw_only=True):
     """The progress of an anti-entropy exchange between two nodes."""
 
     session: int = 0
+    """ID of the exchange on the initiating node."""
     a: str
     """The node that initiated the exchange."""
     b: str
+    """The other node in the exchange."""
     trigger: str = ""
     """What started the exchange, such as `command`, `background` or `rebuild`."""
     partitions: int = 0
+    """Number of token ranges that the exchange covers."""
     level: str = ""
     """The Merkle tree level being compared, or `done`."""
     leaves_differing: int = 0
+    """Number of Merkle tree leaves whose hashes differ."""
     keys_differing: int = 0
     keys_repaired: int = 0
     bytes: int = 0
-    """Total size of the messages exchanged, in both directions."""
+    """Total size in bytes of the messages exchanged, in both directions."""
     full_copy_bytes: int = 0
     """Bytes that a full copy of all shared token ranges would have transferred."""
     state: str
@@ -141,8 +146,8 @@ class ComparisonRow(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""
     """Why the exchange is waiting or was interrupted."""
     last_success_ms: int | None = None
-    """Wall-clock time of the last completed exchange between these nodes, or null if none has
-    completed."""
+    """Time of the last completed exchange between these nodes, in milliseconds since the Unix
+    epoch. Null if none has completed."""
 
 
 class ComparisonsAnswer(msgspec.Struct, frozen=True, kw_only=True):

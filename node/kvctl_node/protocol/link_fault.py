@@ -69,20 +69,26 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     kind: str
     """The command that created the fault: `partition`, `isolate` or `link`. Informational only."""
     links: tuple[Link, ...]
+    """The affected one-way links, as `[sender, receiver]` pairs."""
     drop: bool = False
+    """Whether the links are cut, so that all messages are dropped."""
     loss: float = 0.0
+    """Probability that a message is lost, from 0 to 1."""
     delay_ms: int = 0
+    """Delay added to each message, in milliseconds."""
     jitter_ms: int = 0
     """Each message's delay is drawn uniformly from `delay_ms - jitter_ms` to
     `delay_ms + jitter_ms`, so messages can be reordered."""
     duplicate: float = 0.0
+    """Probability that a message is duplicated, from 0 to 1."""
     messages: str = ""
     """The kind of message that the fault affects, such as `put` or `gossip`. Empty for all
     kinds."""
     first: int = 0
     """Number of messages to affect, counted at the sender. 0 for no limit."""
     expires_ms: int | None = None
-    """Wall-clock time at which the fault expires, or null if it lasts until it is healed."""
+    """Time at which the fault expires, in milliseconds since the Unix epoch. Null if it lasts until
+    it is healed."""
     hits: int = 0
     """Number of messages that the fault has dropped, lost, delayed or duplicated."""
 

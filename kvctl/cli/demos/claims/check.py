@@ -94,13 +94,16 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class CheckResult(msgspec.Struct, frozen=True):
-    """The result of one check. `found` is the selected value."""
+    """The result of one check in a demo or scenario."""
 
     step: int
     """Step number, starting at 1."""
     claim: str
+    """Description of what the check asserts."""
     verdict: Verdict
+    """`holds` if the check passed, `no` if it failed, or `undecided` if it was inconclusive."""
     found: Any = None
+    """The value that the check selected from the command's output."""
     problem: str = ""
     """Why the check did not pass; empty if it passed."""
 

@@ -52,6 +52,8 @@ class HistoryLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     process: int | str
     """The client process, which runs one operation at a time, or `nemesis` for faults."""
     type: LineType
+    """`invoke` when an operation starts. On completion, `ok` (succeeded), `fail` (had no effect) or
+    `info` (indeterminate)."""
     f: str
     """The operation: read, write, delete, cas, add, remove or append."""
     key: str | None
