@@ -125,7 +125,7 @@ def nested(before: bytes) -> bytes:
 def test_a_context_token_that_nests_too_deeply_is_refused() -> None:
     context = nested(encode_causal_context(EMPTY_CONTEXT))
     token = encode_token(context, cluster_id="c", key=b"k")
-    with pytest.raises(StoreError, match="damaged"):
+    with pytest.raises(StoreError, match="causal context is corrupt"):
         decode_token(token, cluster_id="c", key=b"k")
     for decode in (decode_context, decode_object, decode_recent):
         with pytest.raises(StoreError):
@@ -149,7 +149,7 @@ def test_text_in_other_encodings_of_unicode_is_read(text: str, mark: str, encodi
 
 
 def test_what_is_no_text_is_named() -> None:
-    with pytest.raises(ForeignEncodingError, match="it is compressed with gzip, not text"):
+    with pytest.raises(ForeignEncodingError, match="compressed with gzip, not plain text"):
         plain_text(HOSTILE["gzip"])
 
 
@@ -196,14 +196,14 @@ def test_half_of_a_surrogate_pair_is_found_where_there_is_one(text: str) -> None
 @pytest.mark.parametrize(
     ("line", "why"),
     [
-        (b'{"z":' + DEEP + b',"key":"k"}', "it is nested too deeply"),
-        (rb'{"key":"\ud800"}', "holds half of a surrogate pair"),
-        (rb'{"key":"\ud800 and more"}', "holds half of a surrogate pair"),
-        (rb'{"key":"\udc00"}', "holds half of a surrogate pair"),
-        (b'{"key":"\xff"}', "it is not UTF-8: byte 0xff"),
+        (b'{"z":' + DEEP + b',"key":"k"}', "the input is nested too deeply"),
+        (rb'{"key":"\ud800"}', "unpaired Unicode surrogate"),
+        (rb'{"key":"\ud800 and more"}', "unpaired Unicode surrogate"),
+        (rb'{"key":"\udc00"}', "unpaired Unicode surrogate"),
+        (b'{"key":"\xff"}', "invalid UTF-8 (byte 0xff)"),
         (b'{"key":"', "truncated"),
         (b'{"key":NaN}', "invalid character (byte 7): 'NaN}'"),
-        (b" \n", "it is empty"),
+        (b" \n", "the input is empty"),
     ],
 )
 def test_each_fault_of_a_document_has_its_words(line: bytes, why: str) -> None:
@@ -215,8 +215,8 @@ def test_each_fault_of_a_document_has_its_words(line: bytes, why: str) -> None:
 @pytest.mark.parametrize(
     ("line", "why"),
     [
-        ("n =\u00a03", r": '\xa0' is no plain space, as web pages have it"),
-        ("n = “n1”", ": '“' is no plain quotation mark, as web pages have it"),
+        ("n =\u00a03", r": '\xa0' is a non-breaking space, probably pasted from a web page"),
+        ("n = “n1”", ": '“' is a typographic quote, probably pasted from a web page"),
         ("n = n1", "(at line 2, column 5)"),
     ],
 )
@@ -230,26 +230,26 @@ def test_what_only_looks_right_in_toml_is_named(line: str, why: str) -> None:
 @pytest.mark.parametrize(
     ("kind", "text", "reason", "hint"),
     [
-        (ClusterConfig, "[qourum]", "the name `qourum` is unknown", "did you mean quorum?"),
+        (ClusterConfig, "[qourum]", "unknown field `qourum`", "did you mean `quorum`?"),
         (
             ClusterConfig,
             "[quorum]\nquux = 2",
-            "the name `quux` is unknown in `quorum`",
-            "the known names are n, r, w, mode.",
+            "unknown field `quux` in `quorum`",
+            "use one of these fields: n, r, w, mode",
         ),
-        (ClusterConfig, "w = 2", "the name `w` is unknown", "it belongs into [quorum]."),
+        (ClusterConfig, "w = 2", "unknown field `w`", "move `w` to the [quorum] section"),
         (
             ClusterConfig,
             '[[nodes]]\nname = "n1"\nzoen = "a"',
-            "the name `zoen` is unknown in `nodes[0]`",
-            "did you mean zone?",
+            "unknown field `zoen` in `nodes[0]`",
+            "did you mean `zone`?",
         ),
-        (ClusterConfig, "[[nodes]]", "`name` is missing in `nodes[0]`", ""),
+        (ClusterConfig, "[[nodes]]", "missing required field `name` in `nodes[0]`", ""),
         (
             Scenario,
             "[[step]]\ncheck = [{ clam = 'x' }]",
-            "the name `clam` is unknown in `step[0].check[0]`",
-            "did you mean claim?",
+            "unknown field `clam` in `step[0].check[0]`",
+            "did you mean `claim`?",
         ),
     ],
 )
