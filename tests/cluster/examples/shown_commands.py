@@ -1,7 +1,8 @@
 """The commands that a page shows, run at a terminal, and what they printed held against the page.
 
-A line of code that begins with `$ ` is a command, and what stands below it is its output. A line of
-an `sh` block is typed from `kvctl up` on, and the next `text` block is its output.
+A line of code that begins with `$ ` is a command, and the lines below it are its output. A command
+in an `sh` block continues while its lines end with `&&`. It is typed starting at `kvctl up`, and
+the next `text` block is its output.
 
 * Numbers may differ, and how the text is wrapped. All other words have to be there.
 * `...` stands for any text.
@@ -85,6 +86,9 @@ def shown_commands(text: str) -> list[ShownCommand]:
                 found[-1] = found[-1]._replace(output=output, begin=begin, end=place)
             continue
         indentation = "" if fence else _CODE
+        while fence == "sh" and line.endswith("&&"):
+            line += " " + lines[place].strip()
+            place += 1
         if fence == "sh" and "kvctl up" in line:
             found.append(ShownCommand(line[line.index("kvctl up") :]))
         elif line.startswith(indentation + _PROMPT):

@@ -58,3 +58,10 @@ def test_commands_and_their_outputs_are_found_in_both_kinds_of_code() -> None:
         ("c", ""),
         ("kvctl up", "5 nodes"),
     ]
+
+
+def test_a_shell_command_can_span_several_lines() -> None:
+    page = "```sh\npip install . &&\n  kvctl up &&\n  kvctl get k\nls\n```\n```text\nv\n```\n"
+    assert [(one.command, one.output) for one in shown_commands(page)] == [
+        ("kvctl up && kvctl get k", "v")
+    ]

@@ -138,9 +138,9 @@ def test_contributors_are_led_to_files_that_are_there() -> None:
     ] == []
 
 
-def test_the_action_that_the_readme_copies_takes_what_is_given_to_it() -> None:
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    [(place, given)] = re.findall(r"uses: OWNER/kvctl/(\S+)@main\n +with: \{(.+)\}", readme)
+def test_the_github_actions_example_passes_only_declared_inputs() -> None:
+    page = topic_text("install")
+    [(place, given)] = re.findall(r"uses: OWNER/kvctl/(\S+)@main\n +with: \{(.+)\}", page)
     action = (ROOT / place / "action.yml").read_text(encoding="utf-8")
     inputs = action[action.index("\ninputs:") : action.index("\nruns:")]
     assert [name for name in re.findall(r"(\w+):", given) if f"\n  {name}:\n" not in inputs] == []
