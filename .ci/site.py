@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""The documentation as a site: README, manual, commands, Python API. `.ci/site.py DIR` writes it.
+"""Build the documentation site: `.ci/site.py DIR`.
 
-Nothing in it is written twice. The manual is what `kvctl help --write` writes, a command's page is
-its `--help`, and the Python API is the docstrings. Needs mkdocs, and no network.
+Every page is generated from an existing source: the README, the manual (`kvctl help --write`), each
+command's `--help`, and the docstrings of the Python API. Requires mkdocs, but no network access.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from kvctl.client import Batch, Client
 ROOT = Path(__file__).parents[1]
 CONFIG = """\
 site_name: kvctl
-site_description: A leaderless key-value store on your own machine, to run, see and break
+site_description: A local Dynamo-style key-value cluster for learning and fault injection testing
 docs_dir: {docs}
 site_dir: {site}
 use_directory_urls: false
@@ -36,10 +36,10 @@ plugins: [search]
 extra_css: [style.css]
 markdown_extensions: [tables, fenced_code]
 nav:
-  - Start: index.md
+  - Overview: index.md
 {nav}
   - Contributing: contributing.md
-  - Changes: changes.md
+  - Changelog: changes.md
 """
 STYLE = """\
 .wy-table-responsive table td, .wy-table-responsive table th { white-space: normal }
@@ -58,7 +58,7 @@ _MANUAL = "kvctl/cli/manual/topics"
 
 
 def run_kvctl(*words: str) -> str:
-    """What a command prints."""
+    """Run a kvctl command and return its stdout."""
     done = subprocess.run(
         [sys.executable, "-m", "kvctl", *words],
         capture_output=True,
@@ -70,7 +70,7 @@ def run_kvctl(*words: str) -> str:
 
 
 def command_pages(docs: Path) -> Iterator[str]:
-    """A page for each family of commands."""
+    """Write one page per command group, and yield its navigation entry."""
     for title, section in SECTIONS.items():
         parts = [f"# {title}"]
         for name, entry in section.items():
@@ -81,7 +81,7 @@ def command_pages(docs: Path) -> Iterator[str]:
 
 
 def python_page() -> str:
-    """The public names, with their signatures and docstrings."""
+    """Return the Python API reference, built from signatures and docstrings."""
     parts = ["# Python", f"```\n{inspect.getdoc(kvctl)}\n```"]
     for one in (kvctl.Cluster, Client, Batch):
         parts += [f"## {one.__name__}", f"```\n{inspect.getdoc(one)}\n```"]
@@ -94,8 +94,10 @@ def python_page() -> str:
 
 
 def page_of(document: Path, docs: Path) -> str:
-    """A document of the repository. Its pictures come along. Links to other files than pages of the
-    manual become text."""
+    """Convert a repository document to a site page, and copy its images to `docs`.
+
+    Links to files other than manual pages become plain text.
+    """
 
     def link(found: re.Match[str]) -> str:
         mark, text, target = found.groups()
@@ -111,7 +113,7 @@ def page_of(document: Path, docs: Path) -> str:
 
 
 def write_docs(docs: Path) -> str:
-    """Write all pages; returns the navigation."""
+    """Write all pages and return the navigation entries."""
     (docs / "style.css").write_text(STYLE)
     for page, document in PAGES.items():
         (docs / page).write_text(page_of(ROOT / document, docs), encoding="utf-8")
@@ -125,7 +127,7 @@ def write_docs(docs: Path) -> str:
 
 
 def main() -> int:
-    """Build the site into the directory that is named."""
+    """Build the site in the directory given on the command line."""
     site = Path(sys.argv[1]).absolute()
     with tempfile.TemporaryDirectory() as scratch:
         docs = Path(scratch, "docs")

@@ -1,6 +1,6 @@
 # docker build -f .github/Dockerfile -t kvctl .
-# docker run --rm --init -it kvctl                    a shell with a cluster of five nodes
-# docker run --rm --init kvctl kvctl demo partition   one command on it
+# docker run --rm --init -it kvctl                    open a shell with a five-node cluster
+# docker run --rm --init kvctl kvctl demo partition   start the cluster and run one command
 FROM python:3.13-slim AS build
 COPY . /source
 RUN pip wheel --no-cache-dir -c /source/requirements.lock -w /wheels /source
@@ -12,6 +12,6 @@ RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
 USER kvctl
 WORKDIR /home/kvctl
 ENV KVCTL_HOME=/home/kvctl/clusters
-# --init gives the container a first process that buries the nodes a command leaves behind.
+# Run the container with --init so that orphaned node processes are reaped when they exit.
 ENTRYPOINT ["sh", "-c", "kvctl up -q && exec \"$@\"", "kvctl"]
 CMD ["bash"]
