@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from msgspec.structs import replace
 
 from kvctl.dashboard.tui.actions import settling
@@ -35,21 +37,21 @@ def test_a_key_is_settled_after_a_preview_unless_it_has_changed_and_no_edit_is_l
         await dashboard.press("3")
         await dashboard.look_up()
         await dashboard.press("t")
-        assert "keeps  n1:4" in dashboard.text and "drops  n2:2" in dashboard.text
-        await dashboard.play(("escape", None, "not done."))
+        assert "keep  n1:4" in dashboard.text and "drop  n2:2" in dashboard.text
+        await dashboard.play(("escape", None, "canceled"))
         await dashboard.press("m")
-        assert "writes bread" in dashboard.text
+        assert re.search(r"Merged value:.*\n.*   apple.*\n.*   bread", dashboard.text)
         joined = ("put", "cart:7", b"apple\nbread\nmilk\n")
         again = [("put", "cart:7", value) for value in STORED.values()]
         await dashboard.play(
-            ("enter", joined, "cart:7 is settled: n1, n2 have it."),
+            ("enter", joined, "resolved cart:7 (acknowledged by n1, n2)"),
             ("right t enter", MILK, "kvctl resolve cart:7 --pick n2:2"),
-            ("U", again, "cart:7 has its 2 versions again."),
+            ("U", again, "restored 2 siblings of cart:7"),
         )
 
         await dashboard.press("e")
         assert "bread" in dashboard.text and "milk" in dashboard.text
-        await dashboard.play(("escape", None, "left as it is"))
+        await dashboard.play(("escape", None, "cart:7 is unchanged"))
         dashboard.cluster.stored = {**STORED, ("n5", 1): b"a third one"}
         changed = "has changed since"
         await dashboard.play(("t enter", None, changed), ("e q ctrl+s", None, changed))
@@ -57,9 +59,9 @@ def test_a_key_is_settled_after_a_preview_unless_it_has_changed_and_no_edit_is_l
         assert "qapple" in dashboard.text, "what was written by hand is not lost"
         dashboard.cluster.stored = dict(STORED)
         edited = ("put", "cart:7", b"qapple\nbread\nmilk\n")
-        await dashboard.play(("escape e ctrl+s", edited, "is settled"))
+        await dashboard.play(("escape e ctrl+s", edited, "resolved cart:7"))
         dashboard.cluster.stored = {("n3", 2): None, ("n5", 1): b"Ada"}
-        await dashboard.play(("down t enter", ("put", "user:1", None), "user:1 is settled"))
+        await dashboard.play(("down t enter", ("put", "user:1", None), "resolved user:1"))
 
         reader.asked.clear()
         for conflicts, asked in ((0, 1), (0, 1), (1, 2)):
@@ -84,27 +86,27 @@ def test_what_the_list_shows_decides_what_can_be_settled() -> None:
         dashboard.cluster.stored = dict(STORED)
         await dashboard.press("3")
         await show(*known)
-        assert "by n1, 2.0s ago, 12B" in dashboard.text
+        assert "via n1, 2.0s ago, 12B" in dashboard.text
         await dashboard.press("V", "t")
-        assert r"cart:7  keeps  n2:2  apple\nmilk\n" in dashboard.text
-        assert "user:1  keeps  n3:2  deleted" in dashboard.text
-        await dashboard.play(("enter", MILK, "1 of 2 keys are settled. 1 had changed meanwhile"))
+        assert r"cart:7  keep  n2:2  apple\nmilk\n" in dashboard.text
+        assert "user:1  keep  n3:2  (deleted)" in dashboard.text
+        await dashboard.play(("enter", MILK, "resolved 1 of 2 keys; skipped 1 that changed"))
         await dashboard.press("escape")
 
         await show(written(CART, NOW_MS - 2000, 0), GONE)
         rows = [line.split() for line in dashboard.text.splitlines() if "apple" in line]
         assert rows[0][1:4] == ["cart:7", "2", "-"], "n2:2 may be newer"
-        await dashboard.play(("v t", None, "1 key is left out"))
+        await dashboard.play(("v t", None, "skipped 1 key"))
         await dashboard.press("escape", "t")
-        assert "keeps " in dashboard.text, "escape took the mark away"
+        assert "keep " in dashboard.text, "escape took the mark away"
         await dashboard.press("escape")
 
         await show(binary)
         dashboard.cluster.stored = {("n1", 1): b"\xff", ("n2", 1): b"text"}
         await dashboard.play(
-            ("m", None, "not text"),
+            ("m", None, "binary values cannot be merged"),
             ("e", None, "too long to edit"),
-            ("t enter", ("put", "blob", b"\xff"), "is settled"),
+            ("t enter", ("put", "blob", b"\xff"), "resolved blob"),
         )
 
         await show(*(replace(CART, key=f"k{number:02}") for number in range(99)))
@@ -114,7 +116,7 @@ def test_what_the_list_shows_decides_what_can_be_settled() -> None:
         await dashboard.until(lambda: "  k76 " in dashboard.text)
         assert "  k77 " in dashboard.text, "the selected key stays in sight"
         await show()
-        assert "no key has siblings" in dashboard.text
+        assert "no keys have siblings" in dashboard.text
 
     run_dashboard(scenario, *busy_cluster())
 
@@ -125,5 +127,5 @@ def test_many_keys_that_were_settled_at_once_have_their_versions_again_at_once()
     parts = {key: settling.settle(CART, "milk") for key in "ab"}
     done = settling.settle_each(parts).perform(cluster)
     assert done.undo is not None
-    assert done.undo.perform(cluster).sentence == "2 of 2 keys have their versions again."
+    assert done.undo.perform(cluster).sentence == "restored the siblings of 2 of 2 keys"
     assert [key for _, key, _ in cluster.calls] == [CART.key] * 6, "two settled, two versions each"
