@@ -285,7 +285,11 @@ def test_kvctl_uses_of_the_node_only_what_is_pure() -> None:
 
 def test_the_checkers_know_neither_clusters_nor_clients() -> None:
     """They judge the history of any store; what runs workloads and faults stands beside them."""
-    reading = ("kvctl.output.text.json_texts", "kvctl_node.config.documents")
+    reading = (
+        "kvctl.output.text.json_texts",
+        "kvctl.output.text.problem_summary",
+        "kvctl_node.config.documents",
+    )
     allowed = ("kvctl.experiments.check", "kvctl.errors", "kvctl_node.errors", *reading)
     beside = [f"kvctl.experiments.check.{one}" for one in ("run", "targets", "report")]
     pure = [
@@ -376,11 +380,25 @@ def test_the_docstring_of_a_folder_names_all_that_lives_there(folder: Path) -> N
     assert there - shown == set()
 
 
+def lines_of_code(function: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
+    """Count the lines of a function without its docstring, which may be a command's help text."""
+    first = function.body[0]
+    has_docstring = ast.get_docstring(function) is not None
+    docstring = (first.end_lineno or 0) - first.lineno + 1 if has_docstring else 0
+    return (function.end_lineno or 0) - function.lineno + 1 - docstring
+
+
+@pytest.mark.parametrize("docstring", ["", '    """Summary.\n\n    Details.\n    """\n'])
+def test_the_length_of_a_function_excludes_its_docstring(docstring: str) -> None:
+    [function] = ast.parse(f'def f():\n{docstring}    x = """\n"""\n    return x\n').body
+    assert isinstance(function, ast.FunctionDef)
+    assert lines_of_code(function) == 4
+
+
 def test_no_function_has_more_than_sixty_lines() -> None:
     assert [
         f"{path.name}: {node.name}"
         for path in (*sources("kvctl"), *sources("kvctl_node"))
         for node in statements(tree_of(path))
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
-        and (node.end_lineno or 0) - node.lineno >= 60
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and lines_of_code(node) > 60
     ] == []
