@@ -15,7 +15,7 @@ from kvctl.errors import ExitCode
 from kvctl.experiments.bench.bench import BenchReport, remove_keys, run_bench
 from kvctl.experiments.bench.worker import WorkerOrder
 from kvctl.experiments.bench.workload import WorkloadOptions
-from kvctl.output.terminal.output import Table
+from kvctl.output.terminal.output import OutputFormat, Table
 from kvctl.output.text.counts import counted
 from kvctl_node.errors import InvalidRequestError
 
@@ -85,7 +85,10 @@ def bench(
     if cleanup:
         with connect(run, target, at) as client:
             removed = remove_keys(client)
-        run.out.done({"removed": removed}, Table((">REMOVED",), [(str(removed),)]))
+        if run.out.format is OutputFormat.TABLE and run.out.is_terminal:
+            run.out.note(_deleted(removed))
+        else:
+            run.out.done({"removed": removed}, Table((">REMOVED",), [(str(removed),)]))
         return ExitCode.DONE
     options, cluster = WorkloadOptions(**asdict(what)), "" if target else run.open_cluster()[0].name
     order = WorkerOrder(options, cluster, target, run.request_timeout_s, at.dc, at.level, r, w)
@@ -106,8 +109,12 @@ def _tell(run: Invocation, report: BenchReport) -> ExitCode:
         run.out.note(KEYS_LEFT)
         raise report.failure
     if report.removed:
-        run.out.told(f"deleted {counted(report.removed, 'benchmark key')}")
+        run.out.told(_deleted(report.removed))
     return ExitCode.NO if report.errors else ExitCode.DONE
+
+
+def _deleted(keys: int) -> str:
+    return f"deleted {counted(keys, 'benchmark key')}" if keys else "no benchmark keys to delete"
 
 
 def _figure(value: Any) -> str:
