@@ -57,10 +57,8 @@ def test_a_strict_put_without_its_quorum_is_indefinite_until_the_dead_are_known_
     three_nodes.kill("n2", "n3")
     try:
         # A closed connection is known at once; what a put may say before that is "may be".
-        try:
+        with pytest.raises((IndeterminateError, UnavailableError)):
             client.put("ledger", "early", mode="strict", via="n1", timeout_s=1.0)
-        except (IndeterminateError, UnavailableError):
-            pass
         eventually(lambda: not any(one.reachable for one in client.status("n1").peers.values()))
         for number in range(20):
             with pytest.raises(UnavailableError):

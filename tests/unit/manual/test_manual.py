@@ -85,7 +85,9 @@ def test_a_standard_term_is_defined(name: str) -> None:
 
 def test_every_glossary_entry_is_reachable_and_names_a_page() -> None:
     pages = topics()
-    for term in glossary():
+    terms = list(glossary())
+    assert terms
+    for term in terms:
         assert term.page in pages, term
         assert find_term(term.name) == term
 
@@ -97,10 +99,14 @@ def test_every_key_of_the_dashboard_is_told() -> None:
 
 
 def test_every_command_that_is_named_exists() -> None:
-    for name in topics():
-        if name != "json":  # whose commands the schemas are tested for
-            for word in re.findall(r"`kvctl ([a-z]+)", topic_text(name)):
-                assert word in COMMANDS, (name, word)
+    named = {
+        (name, word)
+        for name in topics()
+        if name != "json"  # the schema tests cover the commands on this page
+        for word in re.findall(r"`kvctl ([a-z]+)", topic_text(name))
+    }
+    assert named
+    assert [(name, word) for name, word in named if word not in COMMANDS] == []
 
 
 def test_a_man_page_keeps_code_as_it_is_and_shows_tables_as_lists() -> None:

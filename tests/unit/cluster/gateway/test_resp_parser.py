@@ -78,6 +78,7 @@ def test_quotes_and_escapes_are_read_as_redis_reads_them() -> None:
         (b"*1\r\n+OK\r\n", "expected"),
         (b"*1\r\n$2\r\nabc\r\n", "longer than its declared length"),
         (b"*99999999999999", "not a number"),
+        (b"*1\r\n$1_0\r\n0123456789\r\n", "not a number"),
         (b"x" * (LINE_BYTES_MAX + 1), "command is too long"),
     ],
 )

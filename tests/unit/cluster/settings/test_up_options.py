@@ -146,10 +146,12 @@ def test_a_configuration_is_either_valid_or_refused(
     nodes: int, replicas: int | None, r: int | None, w: int | None
 ) -> None:
     options = UpOptions(nodes=nodes, replicas=replicas, r=r, w=w)
-    try:
-        config, _ = new_config("shop", options)
-    except ConfigError:
+    n = min(3, nodes) if replicas is None else replicas
+    if n > nodes or any(quorum is not None and not 1 <= quorum <= n for quorum in (r, w)):
+        with pytest.raises(ConfigError):
+            new_config("shop", options)
         return
+    config, _ = new_config("shop", options)
     config.validate()
     check_contradictions(config, options, ephemeral=False)
 

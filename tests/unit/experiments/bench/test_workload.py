@@ -102,7 +102,9 @@ def test_keys_that_cannot_be_preloaded_end_the_run(cluster: ScriptedCluster) -> 
 
 def test_no_key_has_two_requests_in_flight(cluster: ScriptedCluster) -> None:
     preloaded(cluster, workload="mixed", keys=32).run()
-    for frame in cluster.frames_of(ClientGet | ClientPut):
+    frames = cluster.frames_of(ClientGet | ClientPut)
+    assert any(len(frame) > 1 for frame in frames)
+    for frame in frames:
         assert len({one.key for one in frame}) == len(frame)
 
 

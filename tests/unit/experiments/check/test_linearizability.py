@@ -8,7 +8,7 @@ from itertools import count
 from sys import getsizeof
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from kvctl.check import History, Operation, Outcome, Result, check
@@ -137,9 +137,9 @@ def test_one_read_of_what_was_never_there_has_no_order(workload: str, seed: int)
     rng = random.Random(seed)
     history = OneCopy(rng, workload).run(40)
     reads = [line.index for line in history.lines if line.f == "read" and line.type == "ok"]
-    if reads:
-        wrong = 100_000 if workload == "counter" else "x" if workload == "register" else ("x",)
-        assert not fits(with_value(history, rng.choice(reads), wrong), workload)
+    assume(reads)
+    wrong = 100_000 if workload == "counter" else "x" if workload == "register" else ("x",)
+    assert not fits(with_value(history, rng.choice(reads), wrong), workload)
 
 
 def test_a_stale_read_is_refuted_by_three_operations_out_of_hundreds() -> None:
