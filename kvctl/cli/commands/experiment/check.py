@@ -43,6 +43,7 @@ from kvctl.experiments.check.run.workloads import WORKLOADS, workload_named
 from kvctl.experiments.check.verdict import result_labels, summary_lines, tolerated_note
 from kvctl.output.terminal.output import Columns, OutputFormat, Table
 from kvctl.output.terminal.progress import Progress
+from kvctl.output.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError
 
 COUNT_EVERY_S = 2.0
@@ -52,6 +53,7 @@ CODES = {
     Result.INVALID: ExitCode.NO,
     Result.UNKNOWN: ExitCode.UNDECIDED,
 }
+STDIN = Path("-")
 DEFAULT_WORKLOAD = "register"
 DEFAULT_FAULTS = ("kill", "partition")
 """For a cluster of its own; one that others may use is left whole unless faults are asked for."""
@@ -123,7 +125,7 @@ def check(
         Path | None, "DIR", "Recheck the history saved in DIR without running a workload."
     ] = None,
     import_: Annotated[
-        Path | None, "History file to check, in JSON Lines or EDN (.edn) format."
+        Path | None, "JSON or EDN history file to check, or - for standard input."
     ] = None,
 ) -> ExitCode:
     """Test a store's consistency guarantees under injected faults.
@@ -282,10 +284,13 @@ def _judge_recorded(
     else:
         assert file is not None
         workload = workload or DEFAULT_WORKLOAD
-        title = f"{workload} workload, imported from {file.name}"
+        source = "standard input" if file == STDIN else file.name
+        title = f"{workload} workload, imported from {source}"
+        # The report's command must work later, when the piped input is gone.
+        saved = RunDirectory(out).history_path if file == STDIN and out is not None else file
         demanded = f" --demand {','.join(demand)}" if demand else ""
-        commands = [f"kvctl check {workload} --import {quote(str(file))}{demanded}"]
-    history = History.read(file)
+        commands = [f"kvctl check {workload} --import {quote(str(saved))}{demanded}"]
+    history = _read_history(file)
     verdict = judge(history, workload_named(workload).model, promised=promised or None)
     code = tell_verdict(run, verdict, demand)
     if out is not None:
@@ -297,6 +302,16 @@ def _judge_recorded(
     if kept is not None and edn:
         kept.keep_edn(history)
     return code
+
+
+def _read_history(file: Path) -> History:
+    if file != STDIN:
+        return History.read(file)
+    stream = open_stdin(
+        "cannot read the history: standard input is a terminal",
+        "pipe a history into the command, or pass a file to --import",
+    )
+    return History.parse(stream.read())
 
 
 def tell_verdict(run: Invocation, verdict: Verdict, demand: Sequence[str]) -> ExitCode:

@@ -19,6 +19,9 @@ from kvctl.experiments.check.history.history import History
 from kvctl.experiments.check.history.operation import Operation, Outcome, fault_note, text_of
 from kvctl.experiments.check.verdict import Finding
 
+_NOUNS = {"add": "addition", "remove": "removal", "cas": "compare-and-set"}
+"""Operations whose name is not a noun."""
+
 
 def check_refusals(accounts: Iterable[KeyAccount]) -> Finding:
     """Refused and read, or read and never written."""
@@ -29,7 +32,7 @@ def check_refusals(accounts: Iterable[KeyAccount]) -> Finding:
                 continue
             refused, written = account.refused.get(name), account.by_name.get(name)
             if refused is not None:
-                what = f"{_told(read, name)} although {refused.described} was rejected."
+                what = f"{_told(read, name)} although {_described(refused)} was rejected."
                 finding.add(account.key, what, refused, read)
             elif written is None:
                 finding.add(account.key, f"{_told(read, name)}, which was never written.", read)
@@ -45,7 +48,7 @@ def check_recency(accounts: Iterable[KeyAccount]) -> Finding:
     for account, read in _every_read(accounts, finding):
         missed = next(account.missing(read), None)
         if missed is not None:
-            what = f"{_told(read)} after {missed.operation.described} was acknowledged."
+            what = f"{_told(read)} after {_described(missed.operation)} was acknowledged."
             finding.add(account.key, what, missed.operation, read)
     return finding
 
@@ -104,7 +107,7 @@ def check_durability(accounts: Iterable[KeyAccount]) -> Finding:
                 if lost.invoked not in told:
                     told.add(lost.invoked)
                     what = (
-                        f"{lost.described} was acknowledged and then lost; the final read "
+                        f"{_described(lost)} was acknowledged and then lost; the final read "
                         f"returned {read.shown}."
                     )
                     finding.add(account.key, what, lost, read)
@@ -126,7 +129,8 @@ def check_deletes(accounts: Iterable[KeyAccount]) -> Finding:
             for name in account.surely_ended(change) & shown.keys():
                 written = account.by_name.get(name)
                 what = (
-                    f"the value {name} reappeared after {change.operation.described} superseded it."
+                    f"the value {name} reappeared after {_described(change.operation)} "
+                    "superseded it."
                 )
                 about = [] if written is None else [written.operation]
                 finding.add(account.key, what, *about, change.operation, shown[name])
@@ -197,7 +201,7 @@ def check_sessions(accounts: Iterable[KeyAccount]) -> list[Finding]:
             missed = (change.operation for change in account.missing(one))
             own = next((write for write in missed if write.process == one.process), None)
             if own is not None:
-                what = f"{_told(one)} after its own {own.action} was acknowledged."
+                what = f"{_told(one)} after its own {_action(own)} was acknowledged."
                 own_writes.add(account.key, what, own, one)
             following.looked_at += 1
             _check_following(following, account, one, read_before)
@@ -250,3 +254,14 @@ def _unaccounted(account: KeyAccount, read: Operation, before: Operation) -> Has
         if change is not None and not accounted.covers(change):
             return name
     return None
+
+
+def _action(operation: Operation) -> str:
+    """Return the operation as a noun phrase, such as `write of 3.7`."""
+    f = operation.f
+    return f if f == "delete" else f"{_NOUNS.get(f, f)} of {operation.shown}"
+
+
+def _described(operation: Operation) -> str:
+    """Return the operation and its process, such as `the write of 3.7 by process 3`."""
+    return f"the {_action(operation)} by process {operation.process}"

@@ -2,8 +2,10 @@
 
 * `operation`: `HistoryLine`, one line of a file, and `Operation`, a pair of lines.
 * `history`: `History`: validated lines, as operations, by key, with the faults.
-* `problems`: validates lines, with a sentence for each problem.
+* `formats`: detects JSON or EDN, and splits a file into entries.
+* `entries`: converts the entries of either format to lines.
+* `problems`: validates lines, and reports each cause of a problem once.
 * `recorder`: writes lines while clients work.
 * `edn`: Clojure's data notation, as far as histories need it.
-* `jepsen`: converts lines to Jepsen's format and back, transactions of Elle included.
+* `jepsen`: Jepsen's conventions for keys and Elle's for transactions; exports lines as EDN.
 """

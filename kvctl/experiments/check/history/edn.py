@@ -20,7 +20,7 @@ from kvctl.experiments.check.history.operation import frozen_value
 _TOKEN = re.compile(
     r"""[\s,]+ | ;[^\n]* | (?P<string>"(?:[^"\\]|\\.)*") | (?P<open>\#\{|[\[({]) | (?P<close>[\])}])
     | (?P<discard>\#_) | (?P<tag>\#[\w./*+!?$%&=<>:-]+)
-    | (?P<atom>\\.[^\s,;"\[\](){}]* | [^\s,;"\[\](){}]+)""",
+    | (?P<atom>\\.[^\s,;"\[\](){}]* | [^\s,;"\[\](){}]+) | (?P<unclosed>")""",
     re.VERBOSE | re.DOTALL,
 )
 _CLOSES = {"[": "]", "(": ")", "{": "}", "#{": "}"}
@@ -35,10 +35,54 @@ class Keyword(str):
 class EdnError(ValueError):
     """The text is not EDN."""
 
+    def __init__(self, message: str, *, is_truncated: bool = False) -> None:
+        super().__init__(message)
+        self.is_truncated = is_truncated
+        """True if the text ends in the middle of a form."""
+        self.line = 0
+        """The line on which the invalid entry starts."""
 
-def read_edn(text: str) -> Iterator[Any]:
-    """All forms of a text, in order. Raises `EdnError`."""
-    return _forms(_tokens(text), "")
+
+Token = tuple[str, str, int]
+"""The kind of a token, its text and its offset."""
+
+
+def read_edn_entries(text: str) -> Iterator[tuple[int, Any]]:
+    """Yield each top-level form with the line on which it starts. Raises `EdnError`.
+
+    A top-level vector or list is replaced by its elements, and may be left unclosed.
+    """
+    tokens = _tokens(text)
+    closing = ""
+    line, counted, to_discard = 1, 0, 0
+    for kind, token, offset in tokens:
+        line += text.count("\n", counted, offset)
+        counted = offset
+        if kind == "discard":
+            to_discard += 1
+        elif token in ("[", "(") and not closing and not to_discard:
+            closing = _CLOSES[token]
+        elif token == closing and not to_discard:
+            closing = ""
+        else:
+            form = _entry(kind, token, tokens, line)
+            if to_discard:
+                to_discard -= 1
+            else:
+                yield line, form
+
+
+def _entry(kind: str, token: str, tokens: Iterator[Token], line: int) -> Any:
+    try:
+        return _form(kind, token, tokens)
+    except EdnError as error:
+        failure = error
+    except RecursionError:
+        failure = EdnError("the entry is nested too deeply")
+    except ValueError as error:  # an invalid escape sequence, or a number that is too long
+        failure = EdnError(getattr(error, "msg", str(error)))
+    failure.line = line
+    raise failure
 
 
 def write_edn(value: Any) -> str:
@@ -60,22 +104,16 @@ def write_edn(value: Any) -> str:
     return repr(value)
 
 
-def _tokens(text: str) -> Iterator[tuple[str, str]]:
-    position = 0
-    while position < len(text):
-        match = _TOKEN.match(text, position)
-        if match is None:
-            line = text.count("\n", 0, position) + 1
-            raise EdnError(f"unexpected {text[position : position + 20]!r} on line {line}")
-        position = match.end()
+def _tokens(text: str) -> Iterator[Token]:
+    for match in _TOKEN.finditer(text):
         if match.lastgroup and match.lastgroup != "tag":
-            yield match.lastgroup, match.group()
+            yield match.lastgroup, match.group(), match.start()
 
 
-def _forms(tokens: Iterator[tuple[str, str]], closing: str) -> Iterator[Any]:
-    """The forms up to a closing bracket; "": up to the end."""
+def _forms(tokens: Iterator[Token], closing: str) -> Iterator[Any]:
+    """Yield the forms up to a closing bracket."""
     to_discard = 0
-    for kind, token in tokens:
+    for kind, token, _ in tokens:
         if kind == "discard":
             to_discard += 1
             continue
@@ -86,16 +124,16 @@ def _forms(tokens: Iterator[tuple[str, str]], closing: str) -> Iterator[Any]:
             to_discard -= 1
         else:
             yield form
-    if closing or to_discard:
-        expected = repr(closing) if closing else "a form after #_"
-        raise EdnError(f"unexpected end of file, expected {expected}")
+    raise EdnError(f"unexpected end of input, expected {closing!r}", is_truncated=True)
 
 
-def _form(kind: str, token: str, tokens: Iterator[tuple[str, str]]) -> Any:
+def _form(kind: str, token: str, tokens: Iterator[Token]) -> Any:
     if kind == "open":
         return _collection(token, list(_forms(tokens, _CLOSES[token])))
     if kind == "close":
         raise EdnError(f"unmatched {token!r}")
+    if kind == "unclosed":
+        raise EdnError("unterminated string", is_truncated=True)
     if kind == "string":
         # Half of a surrogate pair is not a character, and could not be encoded again.
         return json.loads(token, strict=False).encode("utf-8", "backslashreplace").decode()

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
-from io import BytesIO
 from pathlib import Path
 
 import msgspec
 
-from kvctl.experiments.check.history.jepsen import lines_from_edn
+from kvctl.experiments.check.history.entries import read_lines
 from kvctl.experiments.check.history.operation import (
     NEMESIS,
     Fault,
@@ -19,42 +18,37 @@ from kvctl.experiments.check.history.operation import (
     Outcome,
     fault_note,
     frozen_value,
-    line_of,
 )
-from kvctl.experiments.check.history.problems import Begun, HistoryError, problem_of
-from kvctl.output.text.json_texts import json_texts
-from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
-
-_HINT = (
-    'record each operation as {"process": 0, "type": "invoke", "f": "write", "key": "k1", '
-    '"value": "1"}, followed by a line of type ok, fail or info'
-)
+from kvctl.experiments.check.history.problems import Begun, HistoryError, Problem, problem_of
 
 
 class History:
     """What the clients did, in the order of the records."""
 
-    def __init__(self, lines: Iterable[HistoryLine]) -> None:
-        """Raises `HistoryError` with a sentence for every invalid line."""
+    def __init__(self, lines: Iterable[HistoryLine], *, line_numbers: Sequence[int] = ()) -> None:
+        """Pair the lines into operations. Raises `HistoryError` if any line is invalid.
+
+        `line_numbers` gives the position of each line in its file, for error messages.
+        """
         self.lines = tuple(lines)
-        self.operations = _paired(self.lines)
+        self.line_numbers = line_numbers or range(1, len(self.lines) + 1)
+        self.operations = _paired(self.lines, self.line_numbers)
         """In the order in which they began."""
 
     @classmethod
     def read(cls, path: Path | str) -> History:
-        """Read a file of JSON Lines, or of EDN if its name ends in `.edn`.
-
-        Raises `HistoryError`, also if the file cannot be read.
-        """
+        """Read a JSON or EDN file. Raises `HistoryError` if it is invalid or unreadable."""
         try:
-            content = plain_text(Path(path).read_bytes())
+            content = Path(path).read_bytes()
         except OSError as error:
             raise HistoryError([f"cannot read {path}: {error.strerror}"]) from error
-        except UNREADABLE as error:
-            raise HistoryError([f"{path} is not a valid history: {error}"]) from error
-        if Path(path).suffix.lower() == ".edn":
-            return cls(lines_from_edn(content.decode("utf-8", "replace")))
-        return cls(lines_from_json(content))
+        return cls.parse(content)
+
+    @classmethod
+    def parse(cls, content: bytes | str) -> History:
+        """Parse a history, detecting whether it is JSON or EDN. Raises `HistoryError`."""
+        lines, numbers = read_lines(content.encode() if isinstance(content, str) else content)
+        return cls(lines, line_numbers=numbers)
 
     def to_json_lines(self) -> bytes:
         """The content of a `history.jsonl`."""
@@ -87,62 +81,28 @@ class History:
         return sum(operation.outcome is outcome for operation in self.operations)
 
 
-def lines_from_json(content: bytes) -> list[HistoryLine]:
-    """The lines of a `history.jsonl`, or of an array. Raises `HistoryError`.
-
-    An incomplete last line is ignored: its writer was killed.
-    """
-    decoder = msgspec.json.Decoder(HistoryLine)
-    lines: list[HistoryLine] = []
-    problems = []
-    last = b""
-    for number, text in json_texts(BytesIO(content), bytes_max=len(content)):
-        assert text is not None, "nothing is longer than the whole"
-        last = text
-        try:
-            try:
-                lines.append(decoder.decode(text))
-            except msgspec.ValidationError:
-                lines.append(line_of(msgspec.json.decode(text), len(lines)))
-        except UNREADABLE as error:
-            reason = why_unreadable(error, text)
-            problems.append(f"line {number} is not a valid history entry: {reason}")
-    was_cut_off = bool(lines) and not content.endswith(b"\n") and _is_cut_off(last)
-    if len(problems) > was_cut_off:
-        raise HistoryError(problems, hint=_HINT)
-    return lines
-
-
-def _is_cut_off(text: bytes) -> bool:
-    """Whether the line is incomplete."""
-    try:
-        msgspec.json.decode(text)
-    except msgspec.DecodeError as error:
-        return "truncated" in str(error)
-    return False
-
-
-def _paired(lines: Iterable[HistoryLine]) -> tuple[Operation, ...]:
-    problems = []
-    begun: list[Begun] = []
+def _paired(lines: Sequence[HistoryLine], numbers: Sequence[int]) -> tuple[Operation, ...]:
+    problems: dict[int, Problem] = {}  # one per line of the file, even for a transaction
+    begun: list[HistoryLine] = []
     ended: dict[int, Operation] = {}
     under_way: dict[int | str, Begun] = {}
     above: HistoryLine | None = None
-    for number, line in enumerate(lines, start=1):
-        if problem := problem_of(line, above, under_way.get(line.process)):
-            problems.append(f"line {number} {problem}")
+    for number, line in zip(numbers, lines, strict=True):
+        if problem := problem_of(number, line, above, under_way.get(line.process)):
+            problems.setdefault(number, problem)
         above = line
         if line.process == NEMESIS:
             continue
         if line.type == LineType.INVOKE:
-            begun.append((number, line))
-            under_way[line.process] = begun[-1]
-        elif line.process in under_way and not problem:
-            first, invocation = under_way.pop(line.process)
-            ended[first] = _operation(invocation, line)
+            begun.append(line)
+            under_way[line.process] = number, line
+        elif line.process in under_way:
+            _, invocation = under_way.pop(line.process)
+            if not problem:
+                ended[invocation.index] = _operation(invocation, line)
     if problems:
-        raise HistoryError(problems)
-    return tuple(ended.get(number) or _operation(line, None) for number, line in begun)
+        raise HistoryError.from_problems(problems.values())
+    return tuple(ended.get(line.index) or _operation(line, None) for line in begun)
 
 
 def _operation(begin: HistoryLine, end: HistoryLine | None) -> Operation:

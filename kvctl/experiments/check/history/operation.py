@@ -22,8 +22,6 @@ NEMESIS = "nemesis"
 """The process that injects faults."""
 SHOWN_MAX = 8
 """Maximum elements of a list that are shown."""
-_NOUNS = {"add": "addition", "remove": "removal", "cas": "compare-and-set"}
-"""Operations whose name is not a noun."""
 
 
 class LineType(StrEnum):
@@ -131,16 +129,6 @@ class Operation(msgspec.Struct, frozen=True):
     def shown(self) -> str:
         """The value written or read, as text for people."""
         return text_of(self.siblings if self.siblings is not None else self.value)
-
-    @property
-    def action(self) -> str:
-        """The operation as a noun phrase: `write of 3.7`."""
-        return self.f if self.f == "delete" else f"{_NOUNS.get(self.f, self.f)} of {self.shown}"
-
-    @property
-    def described(self) -> str:
-        """The operation and its process as a noun phrase: `the write of 3.7 by process 3`."""
-        return f"the {self.action} by process {self.process}"
 
     def __str__(self) -> str:
         """`process 3 write 3.7 (ok)`, for people."""

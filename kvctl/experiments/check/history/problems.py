@@ -1,62 +1,97 @@
-"""Validates the lines of a history, with a sentence for each problem."""
+"""Validates the lines of a history, and reports each cause of a problem once."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from operator import attrgetter
+from typing import NamedTuple
 
 import msgspec
 
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.experiments.check.history.operation import NEMESIS, HistoryLine, LineType, fault_note
+from kvctl.output.text.problem_summary import ProblemSummary
 
 _TYPES = frozenset(LineType)
-SHOWN_MAX = 10
-"""Maximum number of problems in the message."""
+
+
+class Problem(NamedTuple):
+    """An invalid line. Problems with the same `cause` are reported together."""
+
+    number: int
+    cause: str
+    detail: str = ""
+
+    @property
+    def message(self) -> str:
+        return f"{self.cause} ({self.detail})" if self.detail else self.cause
 
 
 class HistoryError(KvctlError):
-    """The file is not a history. `problems` has a sentence for each bad line."""
+    """The input is not a valid history. `problems` has one message for each invalid line."""
 
     exit_code = ExitCode.USAGE
 
     def __init__(self, problems: Sequence[str], hint: str = "") -> None:
         self.problems = tuple(problems)
-        more = len(problems) - SHOWN_MAX
-        told = "; ".join(problems[:SHOWN_MAX]) + (f"; and {more} more" if more > 0 else "")
-        super().__init__(told, hint=hint)
+        super().__init__("; ".join(problems), hint=hint)
+
+    @classmethod
+    def from_problems(cls, problems: Iterable[Problem], hint: str = "") -> HistoryError:
+        """Create an error whose message names each cause once, with a count and line numbers."""
+        ordered = sorted(problems, key=attrgetter("number"))
+        summary = ProblemSummary()
+        for problem in ordered:
+            summary.add(problem.number, problem.message, cause=problem.cause)
+        error = cls(summary.lines(), hint)
+        error.problems = tuple(f"line {problem.number}: {problem.message}" for problem in ordered)
+        return error
 
 
 Begun = tuple[int, HistoryLine]
 """The number and the content of the line with which an operation began."""
 
 
-def problem_of(line: HistoryLine, above: HistoryLine | None, begun: Begun | None) -> str:
-    """Why a line cannot stand where it does, as the end of a sentence; "" if it can.
+def type_problem(number: int, type: object) -> Problem | None:
+    """Return a problem unless `type` is a `LineType`."""
+    if type in _TYPES:
+        return None
+    return Problem(number, f"type must be one of {', '.join(LineType)}", f"found {type!r}")
 
-    `begun`: what its process has under way.
+
+def problem_of(
+    number: int, line: HistoryLine, above: HistoryLine | None, begun: Begun | None
+) -> Problem | None:
+    """Return the reason why `line` cannot follow `above`, if there is one.
+
+    `begun` is the operation that the line's process has in flight.
     """
     if above is not None and line.index <= above.index:
-        return f"has index {line.index} after index {above.index}, but indexes must increase"
+        return Problem(number, "indexes must increase", f"{line.index} follows {above.index}")
     if above is not None and line.time < above.time:
-        return f"has time {line.time}, which is earlier than the previous line"
-    if line.type not in _TYPES:
-        return f"has unknown type {line.type!r} (expected one of {', '.join(LineType)})"
-    if line.process == NEMESIS:
-        try:
-            fault_note(line)
-        except msgspec.ValidationError as error:
-            return f"has an invalid fault description: {error}"
-        return ""
-    who = f"process {line.process}"
+        return Problem(number, "entries must be in time order", f"{line.time} follows {above.time}")
+    if problem := type_problem(number, line.type):
+        return problem
+    if line.process != NEMESIS:
+        return _pairing_problem(number, line, begun)
+    try:
+        fault_note(line)
+    except msgspec.ValidationError as error:
+        return Problem(number, "invalid fault description", str(error))
+    return None
+
+
+def _pairing_problem(number: int, line: HistoryLine, begun: Begun | None) -> Problem | None:
     if begun is None:
-        is_first = line.type == LineType.INVOKE
-        return "" if is_first else f"completes an operation ({line.f}) that {who} never invoked"
-    number, known = begun
+        if line.type == LineType.INVOKE:
+            return None
+        detail = f"{line.f} by process {line.process}"
+        return Problem(number, "completion without an invocation", detail)
+    first, known = begun
     if line.type == LineType.INVOKE:
-        return f"invokes {line.f} while {who} still has its {known.f} from line {number} in flight"
+        detail = f"process {line.process} invoked {known.f} on line {first}"
+        return Problem(number, "invocation while another operation is in flight", detail)
     if (line.f, line.key) != (known.f, known.key):
-        return (
-            f"completes {line.f} on key {line.key}, but {who} invoked {known.f} on key {known.key} "
-            f"at line {number}"
-        )
-    return ""
+        detail = f"{line.f} on key {line.key}, but line {first} has {known.f} on key {known.key}"
+        return Problem(number, "completion does not match its invocation", detail)
+    return None

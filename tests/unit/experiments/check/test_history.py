@@ -10,8 +10,7 @@ import msgspec
 import pytest
 
 from kvctl.check import History, HistoryError, HistoryLine, Outcome, Result, check
-from kvctl.experiments.check.history.history import lines_from_json
-from kvctl.experiments.check.history.jepsen import lines_from_edn, lines_to_edn
+from kvctl.experiments.check.history.jepsen import lines_to_edn
 from kvctl.experiments.check.models import MODELS
 from kvctl.experiments.check.run.directory import RunDirectory
 from tests.unit.experiments.check.told_histories import OneCopy, told
@@ -48,40 +47,40 @@ def test_an_operation_has_both_its_ends_and_one_without_an_end_may_come_at_any_t
 @pytest.mark.parametrize(
     ("content", "problem"),
     [
-        ("{", "line 1 is not a valid history entry: Input data was truncated"),
-        (line(type="begin"), "line 1 is not a valid history entry: Invalid enum value 'begin'"),
-        ('{"index":0}', "line 1 is not a valid history entry: Object missing required field"),
-        (line() + line(1), "line 2 invokes read while process 0 still has its read from line 1"),
-        (line(type="ok"), "line 1 completes an operation (read) that process 0 never invoked"),
-        (line() + line(1, type="ok", f="write"), "line 2 completes write on key k, but process 0"),
-        (line() + line(0, process="1"), "line 2 has index 0 after index 0, but indexes must"),
+        ('{"index":0', "line 1: invalid JSON (Input data was truncated"),
+        (line(type="begin"), "line 1: type must be one of invoke, ok, fail, info (found 'begin')"),
+        ('{"index":0}', "line 1: missing field 'process'"),
+        (line() + line(1), "line 2: invocation while another operation is in flight (process 0"),
+        (line(type="ok"), "line 1: completion without an invocation (read by process 0)"),
+        (line() + line(1, type="ok", f="write"), "line 2: completion does not match its invoc"),
+        (line() + line(0, process="1"), "line 2: indexes must increase (0 follows 0)"),
         pytest.param(
             line().replace("null", "[" * 1_000_000 + "]" * 1_000_000),
-            "line 1 is not a valid history entry: ",
+            "line 1: invalid JSON (",
             marks=pytest.mark.slow,
             id="nested too deeply",
         ),
         (
             line(process='"nemesis"').replace("null", '{"id":1,"hits":"x"}'),
-            "line 1 has an invalid fault description: Expected `int`, got `str`",
+            "line 1: invalid fault description (Expected `int`, got `str`",
         ),
     ],
 )
 def test_a_line_that_makes_no_sense_is_told_in_a_sentence(content: str, problem: str) -> None:
     with pytest.raises(HistoryError) as raised:
-        History(lines_from_json(content.encode()))
+        History.parse(content.encode())
     assert raised.value.problems[0].startswith(problem)
 
 
 def test_a_file_whose_writer_was_killed_is_a_history_up_to_there() -> None:
     whole = (line() + line(1, type="ok")).encode()
     for end in range(len(line()) + 1, len(whole) - 2):
-        assert len(lines_from_json(whole[:end])) == 1
-    assert len(lines_from_json(whole[:-1])) == 2
-    with pytest.raises(HistoryError, match="line 1 is not a valid"):
-        lines_from_json(b"?\n" + whole[:-5])
-    with pytest.raises(HistoryError, match="line 2 is not a valid"):
-        lines_from_json(whole[:-5] + b"\n")
+        assert len(History.parse(whole[:end]).lines) == 1
+    assert len(History.parse(whole[:-1]).lines) == 2
+    with pytest.raises(HistoryError, match=r"^line 1: invalid JSON"):
+        History.parse(b"?\n" + whole[:-5])
+    with pytest.raises(HistoryError, match=r"^line 2: invalid JSON"):
+        History.parse(whole[:-5] + b"\n")
 
 
 FRAME = """
@@ -111,11 +110,12 @@ def test_a_history_means_the_same_however_other_tools_write_it(
     assert (operation.key, repr(operation.value), operation.final) == ("7", "3", False)
 
 
-def test_every_bad_line_is_told_and_the_message_names_the_first_ten() -> None:
+def test_every_invalid_line_is_listed_and_the_message_names_the_cause_once() -> None:
     with pytest.raises(HistoryError) as raised:
-        lines_from_json(b"?\n" * 25)
+        History.parse(line() + "".join(f"?{number}\n" for number in range(25)))
     assert len(raised.value.problems) == 25
-    assert raised.value.message.endswith("and 15 more")
+    assert raised.value.message.startswith("25 lines (2, 3, 4, 5, 6, ...): invalid JSON")
+    assert raised.value.message.count("invalid JSON") == 1
 
 
 REGISTER_WITH_CAS = """
@@ -143,7 +143,7 @@ REGISTER_WITH_CAS = """
 def test_a_register_of_one_key_in_jepsens_notation_is_judged(
     during: int, after: int, result: Result
 ) -> None:
-    history = History(lines_from_edn(REGISTER_WITH_CAS % (during, after)))
+    history = History.parse(REGISTER_WITH_CAS % (during, after))
     assert check(history, "register", promised=["linearizability"]).result is result
 
 
@@ -169,7 +169,7 @@ def test_edn_with_tags_sets_escapes_and_comments_is_read() -> None:
     #_ignored ; nothing
     #_ #_ {:process 9} #a/tag [1 #_2] #_"}"
     {:index 1 :process 0 :type :ok :f :add :value "a\"b"}]"""
-    [added] = History(lines_from_edn(text)).operations
+    [added] = History.parse(text).operations
     assert added.value == 'a"b'
 
 
@@ -191,9 +191,9 @@ def test_values_are_equal_where_they_are_in_clojure(
     text = f"""{{:process 0, :type :invoke, :f :write, :value {written}}}
     {{:process 0, :type :ok, :f :write, :value {written}}}
     {{:process 0, :type :invoke, :f :read}} {{:process 0, :type :ok, :f :read, :value {read}}}"""
-    history = History(lines_from_edn(text))
+    history = History.parse(text)
     assert check(history, "register").result is result
-    kept = History(lines_from_json(history.to_json_lines()))
+    kept = History.parse(history.to_json_lines())
     assert check(kept, "register").result is result
 
 
@@ -201,7 +201,7 @@ def test_jepsens_clients_may_look_at_the_clock_before_others_that_come_first() -
     text = """{:process 0, :type :invoke, :f :write, :value 1, :time 20}
     {:process 1, :type :invoke, :f :read, :time 10}
     {:process 0, :type :ok, :f :write, :value 1, :time 30}"""
-    assert [line.time for line in History(lines_from_edn(text)).lines] == [20, 20, 30]
+    assert [line.time for line in History.parse(text).lines] == [20, 20, 30]
 
 
 def test_lines_made_in_python_may_have_plain_strings_for_their_types() -> None:
@@ -213,7 +213,7 @@ def test_lines_made_in_python_may_have_plain_strings_for_their_types() -> None:
     [operation] = History(lines).operations
     assert operation.outcome is Outcome.OK
     odd: Any = "done"
-    with pytest.raises(HistoryError, match="line 2 has unknown type 'done'"):
+    with pytest.raises(HistoryError, match=r"line 2: type must be .*found 'done'"):
         History([lines[0], msgspec.structs.replace(lines[1], type=odd)])
 
 
@@ -237,16 +237,16 @@ TWO_KEYS = """
     ],
 )
 def test_each_key_of_a_transaction_is_judged(end: str, read: str, result: Result) -> None:
-    history = History(lines_from_edn(TWO_KEYS % (end, read)))
+    history = History.parse(TWO_KEYS % (end, read))
     assert check(history, "append", promised=["linearizability", "refusals"]).result is result
-    again = History(lines_from_edn("\n".join(lines_to_edn(history.lines))))
+    again = History.parse("\n".join(lines_to_edn(history.lines)))
     assert [str(one) for one in again.operations] == [str(one) for one in history.operations]
 
 
 def test_a_transaction_may_lack_what_elle_does_not_need() -> None:
     text = """[{:type :invoke :value []} {:type :ok :value []}
         {:type :invoke :value [[:append :x 1]]} {:type :ok :value [[:append :x 1]]}]"""
-    [operation] = History(lines_from_edn(text)).operations
+    [operation] = History.parse(text).operations
     assert (operation.process, operation.f, operation.key, operation.value) == (0, "append", "x", 1)
 
 
@@ -266,19 +266,19 @@ def test_text_that_is_no_history_in_edn_is_refused_in_a_sentence(
     text: str, problem: str | None
 ) -> None:
     with pytest.raises(HistoryError, match=problem):
-        lines_from_edn(text)
+        History.parse(text)
 
 
 def test_each_key_has_a_history_of_its_own_for_the_checkers_that_know_no_keys(
     tmp_path: Path,
 ) -> None:
-    lines = lines_from_edn(
+    history = History.parse(
         """{:process 0, :type :invoke, :f :add, :value ["a" 1]}
         {:process :nemesis, :type :info, :f :kill, :value nil}
         {:process 1, :type :invoke, :f :add, :value ["../b" 2]}
         {:process 0, :type :ok, :f :add, :value ["a" 1]}"""
     )
-    RunDirectory(tmp_path).keep_edn(History(lines))
+    RunDirectory(tmp_path).keep_edn(history)
     written = sorted((tmp_path / "independent").glob("*/history.edn"))
     assert [one.parent.name for one in written] == ["%2E%2E%2Fb", "a"]
     begun, fault, ended = written[1].read_text().splitlines()

@@ -11,7 +11,6 @@ import pytest
 
 from kvctl.check import History, Result, check
 from kvctl.experiments.check.history.edn import Keyword, write_edn
-from kvctl.experiments.check.history.jepsen import lines_from_edn
 
 APART = """
 {:process 0, :type :invoke, :f :txn, :value [[:append :x 1] [:r :y nil]]}
@@ -26,7 +25,7 @@ APART = """
 @pytest.mark.parametrize(("seen", "result"), [("nil", Result.VALID), ("[1]", Result.INVALID)])
 def test_transactions_that_see_each_other_have_no_order(seen: str, result: Result) -> None:
     """Each key by itself has one: x says that the first came first, and y that the second did."""
-    history = History(lines_from_edn(APART % seen))
+    history = History.parse(APART % seen)
     assert check(history, "append", promised=["linearizability"]).result is Result.VALID
     verdict = check(history, "append")
     assert verdict.result is result
@@ -47,7 +46,7 @@ UNREAD = """
 
 @pytest.mark.parametrize(("end", "result"), [("ok", Result.INVALID), ("info", Result.VALID)])
 def test_what_nobody_has_read_came_after_all_reads(end: str, result: Result) -> None:
-    verdict = check(History(lines_from_edn(UNREAD % end)), "append")
+    verdict = check(History.parse(UNREAD % end), "append")
     assert verdict.result is result
 
 
@@ -58,7 +57,7 @@ def one_after_another(*transactions: str) -> History:
         for process, (end, _, steps) in enumerate(one.partition(" ") for one in transactions)
         for kind in ("invoke", end)
     ]
-    return History(lines_from_edn("\n".join(entries)))
+    return History.parse("\n".join(entries))
 
 
 @pytest.mark.parametrize(
@@ -136,7 +135,7 @@ def history_of(transactions: list[Transaction]) -> History:
         for kind in ("invoke", "ok")
         for process, steps in enumerate(transactions)
     ]
-    return History(lines_from_edn(write_edn(entries)))
+    return History.parse(write_edn(entries))
 
 
 @pytest.mark.slow
