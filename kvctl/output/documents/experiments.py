@@ -50,7 +50,9 @@ class ViolationDocument(Document):
 
     guarantee: str
     """Name of the violated guarantee."""
-    key: str
+    key: str | None
+    """The key that was affected. Null if the violation is not specific to one key, or if the
+    history has no keys."""
     what: str
     """Description of the violation."""
     operations: list[int]
