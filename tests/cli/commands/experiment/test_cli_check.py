@@ -8,12 +8,14 @@ import signal
 import sys
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from kvctl.check import check
 from kvctl.cli.commands.experiment.check import FirstInterrupt
 from kvctl.experiments.check.run.directory import RunDirectory
 from kvctl.experiments.check.run.plan import Plan
+from kvctl.output.documents.experiments import VerdictDocument
 from tests.cli.cli_run import Command
 from tests.unit.experiments.check.told_histories import told
 
@@ -54,6 +56,35 @@ def test_a_history_of_jepsen_is_judged_by_what_it_shows(kvctl: Command, tmp_path
     assert kept["why"].startswith("recency was violated: process 1 read nothing after")
     without_plan = kvctl("check", "--analyse", str(tmp_path / "kept"))
     assert f"--import {tmp_path}/kept/history.jsonl" in without_plan.stderr
+
+
+@pytest.mark.parametrize(("value", "code"), [("1", 0), ("nil", 1)])
+def test_a_history_is_imported_from_standard_input(
+    kvctl: Command, tmp_path: Path, value: str, code: int
+) -> None:
+    piped = (JEPSENS % value).encode()
+    assert kvctl("check", "--import", "-", "--out", str(tmp_path / "a"), stdin=piped).code == code
+    saved = (tmp_path / "a" / "history.jsonl").read_bytes()
+    assert kvctl("check", "--import", "-", stdin=saved).code == code
+
+
+def test_a_violation_without_a_key_matches_the_schema(kvctl: Command) -> None:
+    outcome = kvctl("check", "--import", "-", "-o", "json", stdin=(JEPSENS % "nil").encode())
+    verdict = msgspec.convert(outcome.document, VerdictDocument)
+    assert {violation.key for violation in verdict.violations} == {None}
+
+
+def test_importing_from_a_terminal_is_rejected(kvctl: Command) -> None:
+    outcome = kvctl("check", "--import", "-")
+    assert outcome.code == 2
+    assert "standard input is a terminal" in outcome.stderr
+
+
+def test_importing_with_the_wrong_workload_reports_the_cause_once(kvctl: Command) -> None:
+    outcome = kvctl("check", "set", "--import", "-", stdin=b"\n" + (JEPSENS % "nil").encode() * 50)
+    assert outcome.code == 2
+    assert "50 lines (2, 6, 10, 14, 18, ...): invalid write" in outcome.stderr
+    assert outcome.stderr.count("invalid write") == 1
 
 
 def test_another_demand_leaves_what_a_run_is_measured_by(kvctl: Command, recorded: Path) -> None:

@@ -110,7 +110,7 @@ def test_operations_of_another_workload_are_refused_and_not_judged(
 ) -> None:
     with pytest.raises(HistoryError) as raised:
         check(told(*lines), workload, promised=["linearizability"])
-    assert raised.value.message == f"invalid operation at index 0: {why}"
+    assert raised.value.message == f"line 1: invalid {lines[0].split()[2]} ({why})"
 
 
 def test_without_a_promise_all_counts_that_the_history_can_show() -> None:
