@@ -176,7 +176,10 @@ def pages() -> str:
     return _table(("Page", "Description"), rows)
 
 
-_PROMISES = {"one_side_writes": "only one side of a network partition accepts writes"}
+_PROMISES = {
+    "one_side_writes": "only one side of a network partition accepts writes",
+    "no_silent_choice": "concurrent writes are kept as siblings (no last-write-wins)",
+}
 """Names in the JSON that say too little in a table."""
 
 
