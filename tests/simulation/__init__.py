@@ -9,5 +9,6 @@ Read `seeds.py` and `simulation.py` for the course of a run, `options.py` for wh
 `world/` holds the clients, the faults (`nemesis.py`), and what judges them: `oracle.py` for what is
 demanded of answers and copies, `disk_oracle.py` and `map_watch.py` for what may happen to disks and
 maps, `violation.py` for the demands by number. `noted_hosts.py` tells what was done, step by step.
+`evictions.py` recognizes the one documented exception, so any failing seed is a bug.
 `in_lab/` brings a failure to the lab.
 """

@@ -177,6 +177,19 @@ def cap_takes_the_oldest_requests(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(recent_requests, "_capped", younger_half)
 
 
+def cap_evicts_retried_requests(patch: pytest.MonkeyPatch) -> None:
+    """The cap raises the floor as it should, but also evicts the IDs of retried requests."""
+
+    def newest_half(floor_ms: int, applied: list[Applied], entries_max: int) -> RecentRequests:
+        cap = recent_requests.HARD_CAP_FACTOR * entries_max
+        if len(applied) <= cap:
+            return RecentRequests(floor_ms, tuple(applied))
+        evicted, kept = applied[: -cap // 2], applied[-cap // 2 :]
+        return RecentRequests(max(floor_ms, evicted[-1][0]), tuple(kept))
+
+    patch.setattr(recent_requests, "_capped", newest_half)
+
+
 def late_requests_are_served(patch: pytest.MonkeyPatch) -> None:
     """A node that was paused acts on what its clients gave up long ago."""
     begin = PutCoordinator.__init__

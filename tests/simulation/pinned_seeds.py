@@ -13,6 +13,7 @@ PINNED_SEEDS: Final = {
     910119: "a node that restarted amid a move compared other partitions than its peers did",
     12300467: "the oracle did not let an answer cover all attempts of a write that it superseded",
     16004646: "a vote that only a person could end was taken for a move that hangs",
+    30007230: "the oracle rejected the documented case of a retry whose request ID was evicted",
     20002: "R = N, and W = 1",
     20003: "two nodes",
     20007: "members come and go while all processes die",

@@ -213,6 +213,7 @@ CASES = [
     Case(variants.one_dot_of_a_request_ends_alone, {8}, 2, LOST_COORDINATORS),
     Case(variants.requests_are_forgotten_at_once, {8}, 2, LOST_COORDINATORS),
     Case(variants.cap_takes_the_oldest_requests, {8}, 2, LOST_COORDINATORS),
+    Case(variants.cap_evicts_retried_requests, {8}, 2, LOST_COORDINATORS),
     Case(variants.late_requests_are_served, {20}, 0, PAUSES),
     Case(variants.repeated_forward_is_served_again, {6, 20, 21}, 1, LATE_DOUBLES),
     Case(variants.damaged_copy_counts_as_absence, {10}, 2, UNREAD_DAMAGE),

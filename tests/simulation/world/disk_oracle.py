@@ -18,6 +18,7 @@ from kvctl_node.ports import Position, Record
 from kvctl_node.protocol.client_messages import PutKind
 from kvctl_node.replication.handoff.hint_queue import CENTER_MARK
 from tests.contexts import includes
+from tests.simulation.world.evictions import evicted_by_cap
 from tests.simulation.world.history import KeyHistory, Version
 from tests.simulation.world.oracle import Oracle, decoded, dots_of, text_of
 from tests.simulation.world.violation import Violation
@@ -34,6 +35,8 @@ class DiskOracle:
         self.storage = storage
         self._minted: list[tuple[KeyHistory, Version]] = []
         self._reaped: list[tuple[KeyHistory, set[Dot]]] = []
+        self._evicted: list[Version] = []
+        """Versions whose request IDs the cap evicted in the current turn."""
         self._judged: set[bytes] = set()
         self._present_since_s: dict[bytes, float] = {}
         self._dropped_before = 0
@@ -63,6 +66,12 @@ class DiskOracle:
         record = self.storage.committed(self._world.partition_of(key), key)
         return b"" if record is None else record.content
 
+    def has_request_id(self, key: bytes, dot: Dot) -> bool:
+        """Return True if the key's record links `dot` to its request."""
+        record = self.storage.committed(self._world.partition_of(key), key)
+        entries = () if record is None else remembered(record.recent).applied
+        return any(entry[3:5] == dot for entry in entries)
+
     # ------------------------------------------------------------ turns
 
     def on_put(self, place: Position, old: Record | None, new: Record | None) -> None:
@@ -73,6 +82,7 @@ class DiskOracle:
                 self._on_drop(history, place, old)
             return
         if old is not None and old.content == new.content:
+            self._note_evictions(history, old, new)
             return
         stored = decoded(new.content)
         if new.content not in self._judged:
@@ -82,10 +92,20 @@ class DiskOracle:
                     self._learn(history, sibling, stored, old)
             self._oracle.judge_object(history, stored, f"the copy at {self._name}")
             self._judged.add(new.content)
-        if old is None or self._oracle.truncates:
+        if old is None:
             return
-        if not includes(stored.context, decoded(old.content).context):
+        self._note_evictions(history, old, new)
+        if not (self._oracle.truncates or includes(stored.context, decoded(old.content).context)):
             raise Violation(1, place.key, f"the copy at {self._name} forgot what it had seen.")
+
+    def _note_evictions(self, history: KeyHistory, old: Record, new: Record) -> None:
+        evicted = evicted_by_cap(
+            remembered(old.recent),
+            remembered(new.recent),
+            entries_max=self._world.config.limits.recent_requests_max,
+            versions=len(history.versions),
+        )
+        self._evicted += [history.versions[dot] for dot in evicted]
 
     def _learn(
         self, history: KeyHistory, sibling: Sibling, stored: StoredObject, old: Record | None
@@ -167,6 +187,7 @@ class DiskOracle:
                     del history.second_names[version.replaces]
         self._minted.clear()
         self._reaped.clear()
+        self._evicted.clear()
         self._judged.clear()
 
     def on_commit(self, records: dict[Position, Record | None]) -> None:
@@ -176,9 +197,16 @@ class DiskOracle:
             version.durable = True
             self._judge_repetition(history, version, now_s)
             self._judge_lateness(history, version)
+            version.known_attempts = frozenset(
+                dot
+                for dot in version.write.dots
+                if self._name in history.versions[dot].remembered_by
+            )
             version.write.dots.add(version.dot)
         for history, dots in self._reaped:
             history.reaped |= dots
+        for version in self._evicted:
+            version.evicted_by.add(self._name)
         for place, record in records.items():
             if record is None:
                 self._present_since_s.pop(place.key, None)
@@ -187,6 +215,7 @@ class DiskOracle:
                 self._note_holder(place.key, record, now_s)
         self._minted.clear()
         self._reaped.clear()
+        self._evicted.clear()
         self._judge_hints(records)
 
     def _note_holder(self, key: bytes, record: Record, now_s: float) -> None:

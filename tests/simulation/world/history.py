@@ -94,6 +94,10 @@ class Version:
     """Nodes on whose disks a copy that has seen the version was ever durable."""
     remembered_by: set[str] = field(default_factory=set)
     """Those that had the id of its request, too. A put with a context brings only the dot."""
+    evicted_by: set[str] = field(default_factory=set)
+    """Nodes on whose disks the cap evicted that ID."""
+    known_attempts: frozenset[Dot] = frozenset()
+    """Other dots of the request whose IDs the node had stored before it created this version."""
     settled_s: float | None = None
     """When so many primaries had that id that every read quorum meets one of them."""
     durable: bool = False

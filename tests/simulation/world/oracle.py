@@ -36,6 +36,7 @@ from kvctl_node.protocol.client_messages import (
     PutKind,
     RepairMode,
 )
+from tests.simulation.world.evictions import is_retry_of_evicted
 from tests.simulation.world.history import KeyHistory, PutState, Read, Version, Write, name_of
 from tests.simulation.world.quorums import Quorums
 from tests.simulation.world.violation import Violation
@@ -354,13 +355,21 @@ class Oracle:
         for dot in alive:
             version = history.versions[dot]
             for other in version.write.dots & superseded - alive:
-                if version.goes_with(history.versions[other]):
+                first = history.versions[other]
+                if version.goes_with(first) and not self._lost_to_the_cap(version, first):
                     raise Violation(
                         8,
                         history.key,
                         f"{text_of(dot)} of {version.write} is there, which was superseded "
                         f"as {text_of(other)}.",
                     )
+
+    def _lost_to_the_cap(self, retry: Version, first: Version) -> bool:
+        """Return True in the documented case: the cap evicted the only link between two dots."""
+        key = first.write.key
+        return is_retry_of_evicted(retry, first) and not any(
+            self.disks[name].has_request_id(key, first.dot) for name in self.world.owners_of(key)
+        )
 
     def _judge_end_of(self, history: KeyHistory, write: Write, alive: set[Dot]) -> None:
         """What an acknowledged put superseded is gone for good, whatever name it got since."""

@@ -1,0 +1,50 @@
+"""Recognizes the one case in which a superseded write may reappear: an evicted request ID.
+
+The manual's `guarantees` page documents the case. A replica stores a put, and the client gets no
+acknowledgment. The retry reaches a replica that missed the put, so the write has two dots. Only the
+request ID of the first dot links the two. If the cap evicts that ID, superseding the first dot does
+not supersede the second.
+
+The evidence is the change of a record on a disk, never what a node reports.
+"""
+
+from __future__ import annotations
+
+from kvctl_node.causality.causal_context import Dot, split_actor
+from kvctl_node.causality.recent_requests import HARD_CAP_FACTOR, Applied, RecentRequests
+from tests.simulation.world.history import Version
+
+
+def evicted_by_cap(
+    before: RecentRequests, after: RecentRequests, *, entries_max: int, versions: int
+) -> set[Dot]:
+    """Return the dots whose request IDs the cap evicted when `after` replaced `before`.
+
+    `versions` is the number of versions that the key has ever had. The cap evicts only IDs that
+    are not marked as retried or in doubt, keeps exactly the newest half of the cap, and raises the
+    floor over the rest. An ID that disappears in any other way does not count.
+    """
+    cap = HARD_CAP_FACTOR * entries_max
+    if versions <= cap or len(kept := _evictable(after)) != cap // 2:
+        return set()
+    remaining = {entry[3:5] for entry in after.applied}
+    return {
+        Dot(*entry[3:5])
+        for entry in _evictable(before)
+        if entry[3:5] not in remaining and entry < min(kept) and entry[0] <= after.floor_ms
+    }
+
+
+def _evictable(recent: RecentRequests) -> list[Applied]:
+    protected = {entry[1:3] for entry in recent.applied if entry[5]}
+    return [entry for entry in recent.applied if entry[1:3] not in protected]
+
+
+def is_retry_of_evicted(retry: Version, first: Version) -> bool:
+    """Return True if `retry` reached a node that missed `first`, and the cap evicted `first`'s ID.
+
+    A node that evicted the ID itself has a floor that tells it not to apply the retry.
+    """
+    node, _ = split_actor(retry.dot.actor)
+    missed_first = first.dot not in retry.known_attempts and node not in first.evicted_by
+    return retry.attempt > first.attempt and missed_first and bool(first.evicted_by)
