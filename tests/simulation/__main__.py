@@ -30,7 +30,9 @@ def main() -> int:
             virtual_s += outcomes.virtual_s
             if outcomes.violation is not None:
                 broken.append(outcomes)
-                print(f"seed {outcomes.options.seed}: {outcomes.violation}", flush=True)
+                seed, flag = outcomes.options.seed, " --dc" if options.dc else ""
+                print(f"seed {seed}: {outcomes.violation}")
+                print(f"replay: python -m tests.simulation --seed {seed}{flag}", flush=True)
             if done % 100 == 0:
                 print(_progress(done, began_s, broken), file=sys.stderr, flush=True)
     print(_progress(len(seeds), began_s, broken), f"{virtual_s / 60:.0f} virtual minutes")

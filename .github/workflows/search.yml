@@ -1,0 +1,65 @@
+# Looks for new bugs every night. The other workflows use fixed seeds and examples.
+name: search
+on:
+  schedule:
+    - cron: "23 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+defaults:
+  run:
+    shell: bash # enables pipefail, so that `tee` does not hide a failure
+jobs:
+  simulation:
+    strategy:
+      fail-fast: false
+      matrix:
+        flags: ["--seeds 3000", "--seeds 1000 --dc"]
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - run: pip install -c requirements.lock -e '.[dev,web]'
+      - name: Run fresh seeds
+        # Each run starts at its own multiple of 10,000. Re-running a job repeats its seeds.
+        run: >-
+          python -m tests.simulation --start "${GITHUB_RUN_ID}0000" --jobs "$(nproc)"
+          ${{ matrix.flags }} | tee search.log
+      - name: Show how to replay the failures
+        if: failure()
+        run: |
+          {
+            echo '```'
+            echo "git checkout $GITHUB_SHA"
+            sed -n 's/^replay: //p' search.log
+            echo '```'
+          } | tee -a "$GITHUB_STEP_SUMMARY"
+  properties:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - run: pip install -c requirements.lock -e '.[dev,web]'
+      - name: Try new Hypothesis examples
+        run: >-
+          python -m pytest -n auto --dist loadfile -m hypothesis --hypothesis-profile search
+          --hypothesis-seed "$GITHUB_RUN_ID" | tee search.log
+      - name: Show how to replay the failures
+        if: failure()
+        run: |
+          {
+            echo 'The log of the previous step has the minimal failing examples.'
+            echo '```'
+            echo "git checkout $GITHUB_SHA"
+            sed -n 's/^FAILED //p' search.log | while read -r line; do
+              printf 'python -m pytest --hypothesis-profile search --hypothesis-seed %s %q\n' \
+                "$GITHUB_RUN_ID" "${line%% - *}"
+            done
+            echo '```'
+          } | tee -a "$GITHUB_STEP_SUMMARY"
