@@ -17,7 +17,9 @@ from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
 
 LOOKS_PER_S = 8
 GO_ON = "press n to continue"
-UNDER_WAY = "..."
+UNDER_WAY = "running..."
+PROMPT = "$ "
+HEIGHT_SHARE_MAX = 0.45
 
 
 class Story:
@@ -71,18 +73,27 @@ class Story:
 
 
 class StoryPane(VerticalScroll, can_focus=False):
-    """Shows a story and the matching page of the dashboard."""
+    """Shows a story and the matching page of the dashboard.
 
-    DEFAULT_CSS = "StoryPane { height: auto; max-height: 40vh; }"
+    The narration before a page's first command stays at the top while the output scrolls below it.
+    """
+
+    DEFAULT_CSS = """
+    StoryPane { height: auto; }
+    StoryPane #narration { dock: top; background: $background; }
+    """
 
     def __init__(self, story: Story) -> None:
         super().__init__(id="story", classes="panel")
+        self._narration = WrappedText(id="narration")
+        self._narration.display = False
         self._text = WrappedText()
         self._story = story
         self._shown: tuple[object, ...] = ()
         self._page = ""
 
     def compose(self) -> ComposeResult:
+        yield self._narration
         yield self._text
 
     def on_mount(self) -> None:
@@ -93,11 +104,17 @@ class StoryPane(VerticalScroll, can_focus=False):
         story = self._story
         if story.is_broken_off:
             self.app.exit()
-        shown = (story.title, story.lines, story.hint)
+        lines = story.lines
+        shown = (story.title, lines, story.hint, self.app.size)
         if shown != self._shown:
             self._shown = shown
+            # Textual ignores a limit in `vh` when it measures a parent with `height: auto`.
+            self.styles.max_height = int(self.app.size.height * HEIGHT_SHARE_MAX)
             self.border_title = Text.assemble(f"{story.title}  ", (story.hint, f"bold {OK}"))
-            self._text.show(*story.lines)
+            pinned = next((at for at, line in enumerate(lines) if line.plain.startswith(PROMPT)), 0)
+            self._narration.display = pinned > 0
+            self._narration.show(*lines[:pinned])
+            self._text.show(*lines[pinned:])
             self.scroll_end(animate=False)
         if story.page != self._page:
             self._page = story.page
