@@ -6,6 +6,7 @@
 
 * `client`: `connect` and `Client`: one request at a time, failures as exceptions.
 * `batch`: many requests in flight, for loading, benchmarks and anything that wants throughput.
+* `scans`: paging through the ring, and `ScanGaps` for partial scans.
 * `results`: what a get and a put answer, decoded only when somebody looks.
 * `cluster_map`: who the members are and who owns what.
 
@@ -30,6 +31,7 @@ from kvctl.client.client import Client, connect
 from kvctl.client.cluster_map import ClusterMap
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult, Version
+from kvctl.client.scans import ScanGaps
 
 __all__ = [
     "Batch",
@@ -38,6 +40,7 @@ __all__ = [
     "GetResult",
     "Pending",
     "PutResult",
+    "ScanGaps",
     "Version",
     "connect",
 ]

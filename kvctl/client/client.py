@@ -26,10 +26,11 @@ from kvctl.client.batch import Batch, usual_in_flight
 from kvctl.client.cluster_map import ClusterMap, map_from_description
 from kvctl.client.node_sockets import NodeSockets
 from kvctl.client.ownership import tell_of_fork
-from kvctl.client.request import Page, Pending, PendingPage, Place
+from kvctl.client.request import Page, Pending, Place
 from kvctl.client.request_builder import RequestBuilder, as_bytes, wrong_type
 from kvctl.client.request_loop import RequestLoop
-from kvctl.client.results import GetResult, KeyOnly, PutResult
+from kvctl.client.results import GetResult, PutResult
+from kvctl.client.scans import Scan, ScanGaps
 from kvctl.cluster_directory import open_cluster
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
@@ -170,6 +171,7 @@ class Client:
         limit: int | None = None,
         r: int | None = None,
         via: str | None = None,
+        gaps: ScanGaps | None = None,
     ) -> Iterator[GetResult]:
         """All keys that begin with `prefix`, in the order of the ring, a page at a time.
 
@@ -177,26 +179,28 @@ class Client:
         `keys_only` fetches no versions (`found` is True, `siblings` empty); `limit` is the most
         keys returned. `conflicts_only` keeps keys with several versions, as far as some replica
         holds them together already, and reads no others. Raises as `get`, at any page.
+
+        Pass a `ScanGaps` as `gaps` to continue past token ranges that have no read quorum. The scan
+        records those ranges there; their keys may be missing or stale.
         """
         if not isinstance(limit, SupportsIndex | None):
             raise wrong_type(limit, "limit must be an integer")
         if limit is not None and limit < 0:
             raise InvalidRequestError(f"limit must be a non-negative integer, not {limit}")
         self.check_replicas(r=r)  # refused now, not with the first key
-        pages = self._pages(
-            partial(
-                self._builder.page,
-                prefix=as_bytes(prefix, "prefix"),
-                limit=max(1, min(limit or SCAN_PAGE_KEYS, SCAN_PAGE_KEYS)),
-                r=r,
-                keys_only=keys_only,
-                conflicts_only=conflicts_only,
-                via=via,
-            )
+        build = partial(
+            self._builder.page,
+            prefix=as_bytes(prefix, "prefix"),
+            limit=max(1, min(limit or SCAN_PAGE_KEYS, SCAN_PAGE_KEYS)),
+            keys_only=keys_only,
+            conflicts_only=conflicts_only,
         )
-        found = (
-            self._conflicts(pages, r, via) if conflicts_only else self._entries(pages, keys_only)
-        )
+
+        def read_page(place: Place, *, r: int | None, via: str | None, partial: bool) -> Page:
+            return self._ask(build, place, r=r, via=via, partial=partial).result()
+
+        scan = Scan(read_page, self._config, r=r, via=via, gaps=gaps)
+        found = scan.conflicts(self.batch) if conflicts_only else scan.entries(keys_only=keys_only)
         return islice(found, limit and min(limit, sys.maxsize))
 
     def batch(
@@ -325,32 +329,3 @@ class Client:
             self._loop.upkeep.begin()
         self._loop.submit(pending)
         return pending
-
-    # ------------------------------------------------------------ scans
-
-    def _pages(self, page_at: Callable[[Place], PendingPage]) -> Iterator[Page]:
-        """From the beginning of the ring to its end."""
-        place: Place | None = (0, b"")
-        while place is not None:
-            page = self._ask(page_at, place).result()
-            yield page
-            place = page.following
-
-    def _conflicts(
-        self, pages: Iterator[Page], r: int | None, via: str | None
-    ) -> Iterator[GetResult]:
-        """Read each key that some replica holds siblings of: another may know how they ended."""
-        for page in pages:
-            with self.batch() as batch:
-                reads = [batch.get(key, r=r, via=via, lists=True) for key, _ in page.entries]
-            found = [read.result() for read in reads]
-            # Siblings of one retried request are no conflict, which the nodes cannot see.
-            yield from (one for one in found if len(one.siblings) > 1)
-
-    def _entries(self, pages: Iterator[Page], keys_only: bool) -> Iterator[GetResult]:
-        kind = KeyOnly if keys_only else GetResult
-        for page in pages:
-            for key, content in page.entries:
-                result = kind(key, content, cluster_id=self._config.cluster_id)
-                if result.found:
-                    yield result

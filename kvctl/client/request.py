@@ -275,6 +275,12 @@ class Page(NamedTuple):
     """(key, encoded object), or only keys."""
     following: Place | None
     """Where the next page begins; None after the last one."""
+    without_quorum: Sequence[int] = ()
+    """In a partial scan, the page's token ranges that were read from fewer than R replicas."""
+    responded: Sequence[str] = ()
+    """In a partial scan, the coordinator followed by the nodes that responded to it."""
+    unreachable: Sequence[str] = ()
+    """In a partial scan, the nodes that did not respond to the coordinator."""
 
 
 class PendingPage(Pending):
@@ -288,7 +294,8 @@ class PendingPage(Pending):
         following = reply.next_partition, reply.next_key
         if following == (request.partition, request.key):
             raise ProtocolError("a node returned a scan page that did not advance the cursor")
-        return Page(reply.entries, following if following[0] >= 0 else None)
+        gaps = reply.without_quorum, reply.responded, reply.unreachable
+        return Page(reply.entries, following if following[0] >= 0 else None, *gaps)
 
 
 def may_try_another(failed: Failed) -> bool:

@@ -229,6 +229,7 @@ class RequestBuilder:
         r: int | None = None,
         keys_only: bool = True,
         conflicts_only: bool = False,
+        partial: bool = False,
         via: str | None = None,
     ) -> PendingPage:
         """One page of a scan: at most `limit` keys, from a place on."""
@@ -243,6 +244,7 @@ class RequestBuilder:
             r=self.replicas("r", r),
             keys_only=bool(keys_only),
             conflicts_only=bool(conflicts_only),
+            partial=partial,
         )
         return self.question(PendingPage, request, via)
 

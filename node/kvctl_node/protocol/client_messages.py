@@ -101,6 +101,9 @@ class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
 
     With `conflicts_only`, the page contains only keys that have multiple siblings on at least one
     replica. That replica may be stale, so read the key to confirm the conflict.
+
+    With `partial`, a range without a read quorum is reported in the reply instead of failing the
+    page. Nodes up to release 0.3.0 ignore this field.
     """
 
     id: int
@@ -112,6 +115,7 @@ class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
     r: int = 0
     keys_only: bool = False
     conflicts_only: bool = False
+    partial: bool = False
 
 
 class ClientDescribe(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=4):
@@ -208,6 +212,12 @@ class ScanDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=35):
     next_partition: int
     """Token range in which the next page starts, or -1 after the last page."""
     next_key: bytes
+    without_quorum: tuple[int, ...] = ()
+    """In a partial scan, the page's token ranges that were read from fewer than R replicas."""
+    responded: tuple[str, ...] = ()
+    """In a partial scan, the coordinator followed by the nodes that responded to it."""
+    unreachable: tuple[str, ...] = ()
+    """In a partial scan, the nodes that did not respond to the coordinator."""
 
 
 class Description(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=36):

@@ -9,12 +9,15 @@ Each answers with what it holds up to some point. The page ends at the nearest o
     page   a b c d e          every key merged from all who hold it; the next page begins after e
 
 R owners of every partition in the page must have answered, or the scan is `unavailable`: a page
-never leaves out a key silently. Deleted keys are left out.
+never leaves out a key silently. A partial scan returns the page anyway, with a list of the ranges
+that had no quorum. Deleted keys are left out.
 
 A scan is not a snapshot: writes that happen meanwhile may or may not appear.
 """
 
 from __future__ import annotations
+
+from collections.abc import Iterator
 
 from kvctl_node.causality.recent_requests import decode_recent
 from kvctl_node.causality.siblings import (
@@ -104,7 +107,7 @@ class ScanCoordinator(RequestCoordinator):
         if self._waiting or self.done:
             return
         horizon = self._horizon()
-        short = self._partition_without_quorum(horizon)
+        short = None if self._request.partial else next(self._ranges_without_quorum(horizon), None)
         if short is not None:
             self.fail(
                 FailureKind.UNAVAILABLE,
@@ -115,7 +118,16 @@ class ScanCoordinator(RequestCoordinator):
             return
         entries, horizon = self._merged_page(horizon)
         self.done = True
-        self.answer(ScanDone(self.origin.request_id, tuple(entries), *(horizon or THE_END)))
+        page = (self.origin.request_id, tuple(entries), *(horizon or THE_END))
+        if not self._request.partial:
+            self.answer(ScanDone(*page))
+            return
+        name = self.here.name
+        responded = (name, *sorted(self._pages.keys() - {name}))
+        asked = self._asked(self.here.ring.map.members)
+        unreachable = tuple(node for node in asked if node not in responded)
+        without_quorum = tuple(self._ranges_without_quorum(horizon))
+        self.answer(ScanDone(*page, without_quorum, responded, unreachable))
 
     @property
     def _stays_near(self) -> bool:
@@ -136,7 +148,7 @@ class ScanCoordinator(RequestCoordinator):
         ends = [Position(page.next_partition, page.next_key) for page in self._pages.values()]
         return min((end for end in ends if end != THE_END), default=None)
 
-    def _partition_without_quorum(self, horizon: Position | None) -> int | None:
+    def _ranges_without_quorum(self, horizon: Position | None) -> Iterator[int]:
         owners, needed = self.here.ring.map.owners, self._r()
         unproven = {node: frozenset(page.unproven) for node, page in self._pages.items()}
         doubtful = frozenset[int]().union(*unproven.values())
@@ -146,12 +158,12 @@ class ScanCoordinator(RequestCoordinator):
             group = self._asked(owners[partition])
             if partition in doubtful:
                 if sum(partition not in unproven[one] for one in group if one in unproven) < needed:
-                    return partition
+                    yield partition
             elif group not in enough:
                 if sum(node in self._pages for node in group) < needed:
-                    return partition
-                enough.add(group)
-        return None
+                    yield partition
+                else:
+                    enough.add(group)
 
     def _merged_page(
         self, horizon: Position | None

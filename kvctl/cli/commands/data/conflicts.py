@@ -15,6 +15,7 @@ from typing import Annotated
 
 import msgspec
 
+from kvctl.cli.commands.data.partial_scans import Partial, reporting_gaps
 from kvctl.cli.commands.data.versions import (
     KeyNotFoundError,
     conflict_hint,
@@ -48,6 +49,7 @@ def conflicts(
     prefix: Prefix = b"",
     *,
     limit: Limit = None,
+    partial: Partial = False,
     via: Via = None,
     at: At,
     explain: Explain = False,
@@ -64,12 +66,17 @@ def conflicts(
     Examples:
       kvctl conflicts
       kvctl conflicts --explain    explain siblings and the writes that caused them
+      kvctl conflicts --partial    list what is reachable during an outage
       kvctl conflicts cart: -o jsonl | jq -r .key
     """
     found: dict[str, list[str]] = {}
     count = 0
-    with run.connect(at) as client, closing(_ConflictListing(run.out)) as listing:
-        for result in client.scan(prefix, conflicts_only=True, limit=limit, via=via):
+    with (
+        run.connect(at) as client,
+        reporting_gaps(run.out, partial=partial) as gaps,
+        closing(_ConflictListing(run.out)) as listing,
+    ):
+        for result in client.scan(prefix, conflicts_only=True, limit=limit, via=via, gaps=gaps):
             siblings = result.siblings
             count += 1
             if count <= EXPLAINED_MAX:
@@ -83,7 +90,7 @@ def conflicts(
         run.out.told(f"{dot_in_words(next(iter(found.values()))[0])}; add --explain for details")
     else:
         matching = f" with prefix '{prefix.decode(errors='replace')}'" if prefix else ""
-        run.out.told(f"no keys{matching} have siblings")
+        run.out.told(f"no {'reachable ' if gaps else ''}keys{matching} have siblings")
 
 
 class _ConflictListing:

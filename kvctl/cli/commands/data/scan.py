@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from kvctl.cli.commands.data.partial_scans import Partial, reporting_gaps
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, Limit, Prefix, ReadQuorum, Via
 from kvctl.errors import ConflictError
@@ -21,6 +22,7 @@ def scan(
     *,
     keys_only: Annotated[bool, "Print keys without their values."] = False,
     limit: Limit = None,
+    partial: Partial = False,
     r: ReadQuorum = None,
     via: Via = None,
     at: At,
@@ -34,11 +36,13 @@ def scan(
     Examples:
       kvctl scan user:                   one key<TAB>value line per key
       kvctl scan --keys-only | wc -l
+      kvctl scan --partial               list what is reachable during an outage
       kvctl scan user: -o jsonl | jq -r .key
     """
     conflicts = found = 0
-    with run.connect(at, r=r) as client:
-        for result in client.scan(prefix, keys_only=keys_only, limit=limit, r=r, via=via):
+    with run.connect(at, r=r) as client, reporting_gaps(run.out, partial=partial) as gaps:
+        results = client.scan(prefix, keys_only=keys_only, limit=limit, r=r, via=via, gaps=gaps)
+        for result in results:
             found += 1
             siblings = () if keys_only else result.siblings
             conflicts += len(siblings) > 1
@@ -53,10 +57,11 @@ def scan(
     run.out.note_shortened()
     if not found:
         shown = prefix.decode(errors="replace")
-        run.out.told(f"no keys found with prefix '{shown}'" if prefix else "no keys found")
+        none = "no reachable keys found" if gaps else "no keys found"
+        run.out.told(f"{none} with prefix '{shown}'" if prefix else none)
     if conflicts:
         keys = counted(conflicts, "key has", "keys have")
         raise ConflictError(
-            f"{keys} conflicting versions; the scan is otherwise complete",
-            hint="run `kvctl conflicts` to list the versions",
+            f"{keys} conflicting versions{'' if gaps else '; the scan is otherwise complete'}",
+            hint=f"run `kvctl conflicts{' --partial' if gaps else ''}` to list the versions",
         )

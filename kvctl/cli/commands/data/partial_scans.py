@@ -1,0 +1,37 @@
+"""The `--partial` option of `scan` and `conflicts`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated
+
+from kvctl.client import ScanGaps
+from kvctl.output.terminal.output import Output
+from kvctl_node.errors import OverloadedError, UnavailableError
+
+Partial = Annotated[
+    bool, "Continue past ranges that have no read quorum, and report them on stderr."
+]
+
+
+@contextmanager
+def reporting_gaps(out: Output, *, partial: bool) -> Iterator[ScanGaps | None]:
+    """Yield the `gaps` argument of `Client.scan`, and warn about any gaps afterward.
+
+    Without `partial`, suggest the option if the scan fails as unavailable.
+    """
+    gaps = ScanGaps() if partial else None
+    try:
+        yield gaps
+    except UnavailableError as error:
+        if not partial and not isinstance(error, OverloadedError):
+            hint = "add --partial to list what is reachable"
+            error.hint = f"{hint}, or {error.hint}" if error.hint else hint
+        raise
+    finally:
+        if gaps:
+            out.warn(
+                f"partial result: {gaps}; keys in those ranges may be missing or stale",
+                "run `kvctl status` and `kvctl faults` to find the cause",
+            )

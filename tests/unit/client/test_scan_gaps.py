@@ -1,0 +1,54 @@
+"""Which coordinator a partial scan reads from, and what it records as missing."""
+
+from __future__ import annotations
+
+from kvctl.client.request import Page, Place
+from kvctl.client.scans import PageReader, Scan, ScanGaps
+from kvctl.errors import ClusterUnreachableError
+from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.errors import UnavailableError
+
+CONFIG = ClusterConfig(tuple(NodeSpec(f"n{number}") for number in range(1, 6)))
+MINORITY = Page([(b"minority", b"")], None, (1, 2, 3), ("n1", "n2"), ("n3", "n4", "n5"))
+MAJORITY = Page([(b"majority", b"")], None, (4,), ("n5", "n3", "n4"), ("n1", "n2"))
+
+
+def scan(read_page: PageReader) -> tuple[list[bytes], ScanGaps]:
+    gaps = ScanGaps()
+    results = Scan(read_page, CONFIG, r=None, via=None, gaps=gaps).entries(keys_only=True)
+    return [result.key for result in results], gaps
+
+
+def test_a_partial_scan_moves_to_the_larger_side() -> None:
+    def read_page(place: Place, *, r: int | None, via: str | None, partial: bool) -> Page:
+        if not partial:
+            raise UnavailableError("no quorum")
+        return MINORITY if via is None else MAJORITY
+
+    keys, gaps = scan(read_page)
+    assert (keys, gaps.ranges, gaps.unreachable) == ([b"majority"], {4}, {"n1", "n2"})
+
+
+def test_a_partial_scan_stays_with_the_survivors_if_the_other_nodes_are_down() -> None:
+    def read_page(place: Place, *, r: int | None, via: str | None, partial: bool) -> Page:
+        if not partial:
+            raise UnavailableError("no quorum")
+        if via is not None:
+            raise ClusterUnreachableError(f"{via} is down")
+        return MINORITY
+
+    keys, gaps = scan(read_page)
+    assert (keys, gaps.ranges, gaps.coordinator) == ([b"minority"], {1, 2, 3}, "n1")
+
+
+def test_nodes_without_partial_scans_are_read_with_r_1() -> None:
+    def read_page(place: Place, *, r: int | None, via: str | None, partial: bool) -> Page:
+        if r != 1:
+            raise UnavailableError("no quorum")
+        return Page([(b"key", b"")], None)
+
+    keys, gaps = scan(read_page)
+    assert keys == [b"key"]
+    assert (
+        str(gaps) == f"no read quorum for up to {CONFIG.partitions} of {CONFIG.partitions} ranges"
+    )
