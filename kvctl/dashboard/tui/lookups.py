@@ -11,6 +11,7 @@ from collections import deque
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
+from kvctl.client import ScanGaps
 from kvctl.cluster.observe.node_files import NodeFiles, stamped
 from kvctl.dashboard.tui.actions.requests import REQUEST_TIMEOUT_S
 from kvctl.dashboard.view.feeds.merkle_lookup import look_into
@@ -55,14 +56,16 @@ class Lookups:
         return NodeFiles(self._cluster.directory, LOG_FILE)
 
     def conflicts(self) -> ConflictsSeen:
-        """The keys with siblings."""
+        """Return the keys with siblings, as far as their replicas are reachable."""
+        gaps = ScanGaps()
         with self._cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
-            found = list(client.scan("", conflicts_only=True, limit=CONFLICTS_MAX + 1))
+            found = list(client.scan("", conflicts_only=True, limit=CONFLICTS_MAX + 1, gaps=gaps))
         keys = [conflict_of(one) for one in found[:CONFLICTS_MAX] if len(one.siblings) > 1]
         return ConflictsSeen(
             time.time_ns() // 1_000_000,
             tuple(sorted(keys, key=lambda one: one.key)),
             len(found) > CONFLICTS_MAX,
+            str(gaps) if gaps else "",
         )
 
     def merkle_level(self, place: TreePosition) -> LevelSeen:

@@ -38,7 +38,7 @@ from kvctl.dashboard.tui.pages.overview import OverviewPage
 from kvctl.dashboard.tui.pages.page import Page
 from kvctl.dashboard.tui.scene import Scene
 from kvctl.dashboard.tui.screens import HEIGHTS, WIDTHS, Dialog, MainScreen
-from kvctl.dashboard.tui.widgets.glyphs import BAD, OK, WARN
+from kvctl.dashboard.tui.widgets.glyphs import OK, WARN
 from kvctl.dashboard.tui.widgets.lines.header_line import header_text
 from kvctl.dashboard.tui.widgets.lines.notice_line import NoticeLine
 from kvctl.dashboard.tui.widgets.lines.prompt import PromptLine
@@ -69,6 +69,8 @@ FEED_RETRY_S = 2.0
 LOOKUP_INTERVAL_S = 1.0
 LOOKUP_SHARE_MAX = 0.1
 """Maximum share of time spent on lookups, however long one takes."""
+LOOKUP_RETRY_MAX_S = 3.0
+"""Maximum pause after a lookup that a fault left incomplete, which mostly waited for timeouts."""
 SEEK_MS = 5000
 """One step through a replay."""
 
@@ -331,9 +333,11 @@ class WatchingApp(App[None]):
             began_s = time.monotonic()
             self._look_now.clear()
             await self.look_up()
-            took_s = time.monotonic() - began_s
+            pause_s = max(LOOKUP_INTERVAL_S, (time.monotonic() - began_s) / LOOKUP_SHARE_MAX)
+            if self.page.awaits_recovery:
+                pause_s = min(pause_s, LOOKUP_RETRY_MAX_S)
             with suppress(TimeoutError):
-                async with asyncio.timeout(max(LOOKUP_INTERVAL_S, took_s / LOOKUP_SHARE_MAX)):
+                async with asyncio.timeout(pause_s):
                     await self._look_now.wait()
 
     async def look_up(self) -> None:
@@ -349,7 +353,7 @@ class WatchingApp(App[None]):
                 self._lookups = await asyncio.to_thread(open_lookups)
             answer = await asyncio.to_thread(lookup, self._lookups)
         except StoreError as error:
-            self.notify_line(error.message, BAD, error.hint)
+            page.on_lookup_failed(error)
             return
         if cluster_id == self.view.cluster_id:
             if isinstance(answer, Observation):

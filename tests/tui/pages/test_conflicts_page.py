@@ -7,7 +7,9 @@ import re
 from msgspec.structs import replace
 
 from kvctl.dashboard.tui.actions import settling
+from kvctl.dashboard.tui.pages.conflicts import RETRY_AFTER_MS
 from kvctl.dashboard.view.picture.observation import ConflictsSeen, KeyConflict, VersionSeen
+from kvctl_node.errors import UnavailableError
 from tests.tui.dashboard_pilot import (
     NOW_MS,
     Dashboard,
@@ -129,3 +131,37 @@ def test_many_keys_that_were_settled_at_once_have_their_versions_again_at_once()
     assert done.undo is not None
     assert done.undo.perform(cluster).sentence == "restored the siblings of 2 of 2 keys"
     assert [key for _, key, _ in cluster.calls] == [CART.key] * 6, "two settled, two versions each"
+
+
+def test_failed_and_partial_scans_are_shown_on_this_page_only_until_they_recover() -> None:
+    class FaultyReader(FakeReader):
+        fails, gaps = True, "no read quorum for 3 of 8 ranges"
+
+        def conflicts(self) -> ConflictsSeen:
+            if self.fails:
+                raise UnavailableError("n3 timed out")
+            return replace(super().conflicts(), gaps=self.gaps)
+
+    reader = FaultyReader(CART)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        async def retry() -> None:
+            await dashboard.tell(answered("n1", dashboard.app.view.at_ms + RETRY_AFTER_MS))
+            await dashboard.look_up()
+
+        await dashboard.press("3")
+        await retry()
+        assert "n3 timed out" in dashboard.text and "scanning for keys" not in dashboard.text
+        await dashboard.press("1")
+        assert "n3 timed out" not in dashboard.text
+        await dashboard.press("3")
+
+        reader.fails = False
+        await retry()
+        assert reader.gaps in dashboard.text and "cart:7" in dashboard.text
+        assert "n3 timed out" not in dashboard.text
+        reader.gaps = ""
+        await retry()
+        assert "no read quorum for" not in dashboard.text and "cart:7" in dashboard.text
+
+    run_dashboard(scenario, *busy_cluster(), reader=reader)

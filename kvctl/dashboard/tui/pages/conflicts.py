@@ -15,20 +15,23 @@ from kvctl.dashboard.tui.pages.page import Lookup, Page, panel
 from kvctl.dashboard.tui.pages.parts.node_rows import age_text
 from kvctl.dashboard.tui.pages.parts.sibling_panes import brief, sibling_lines
 from kvctl.dashboard.tui.scene import Scene
-from kvctl.dashboard.tui.widgets.glyphs import ANSWERED, DIM, OK, WARN
+from kvctl.dashboard.tui.widgets.glyphs import ANSWERED, BAD, DIM, OK, WARN
 from kvctl.dashboard.tui.widgets.key_names import Key
 from kvctl.dashboard.tui.widgets.tables.fixed_table import REST, Cell, Column, Row
 from kvctl.dashboard.tui.widgets.tables.sorted_table import SortedTable
-from kvctl.dashboard.tui.widgets.wrapped_text import TextPane
+from kvctl.dashboard.tui.widgets.wrapped_text import TextPane, WrappedText
 from kvctl.dashboard.view.explained import Explanation, explain_siblings
 from kvctl.dashboard.view.picture.observation import ConflictsSeen, KeyConflict
 from kvctl.dashboard.view.picture.state import ClusterView
 from kvctl.dashboard.view.questions.sibling_clocks import newest_of
 from kvctl.output.text.command_lines import command_words
 from kvctl.output.text.counts import counted
+from kvctl_node.errors import StoreError
 
 AGAIN_AFTER_MS = 15_000
 """Time between scans for siblings while no node reports a change."""
+RETRY_AFTER_MS = 2000
+"""Time between scans while they fail or are partial."""
 
 COLUMNS = (
     Column("", 1),
@@ -62,6 +65,7 @@ class ConflictsPage(Page):
     )
     DEFAULT_CSS = """
     ConflictsPage #conflict-keys { height: auto; max-height: 50%; }
+    ConflictsPage #scan-problem { display: none; height: auto; max-height: 4; }
     ConflictsPage #siblings { height: 1fr; }
     """
 
@@ -77,8 +81,11 @@ class ConflictsPage(Page):
         """The last edit: the action, the key and the text."""
         self._shows: tuple[object, ...] = ()
         """The inputs of the rows, which are built only once, because there may be thousands."""
+        self._failure = ""
+        """Why the last scan failed, or "" if it returned a result."""
 
     def compose(self) -> ComposeResult:
+        yield WrappedText(id="scan-problem")
         yield panel("keys with siblings", SortedTable(id="conflict-keys"))
         yield panel("siblings", TextPane(id="siblings"))
 
@@ -87,14 +94,31 @@ class ConflictsPage(Page):
     def lookup(self, view: ClusterView) -> Lookup | None:
         """Scan when the nodes' counts of conflicts change, and regularly."""
         counts = tuple(node.said.conflicts for node in view.nodes.values())
-        if not self.is_due(counts, view.at_ms, AGAIN_AFTER_MS):
+        interval_ms = RETRY_AFTER_MS if self.awaits_recovery else AGAIN_AFTER_MS
+        if not self.is_due(counts, view.at_ms, interval_ms):
             return None
         return lambda reader: reader.conflicts()
+
+    @property
+    def awaits_recovery(self) -> bool:
+        seen = self.host.view.siblings
+        return bool(self._failure or (seen and seen.gaps))
+
+    def take(self, answer: object) -> None:
+        """Clear the failure of an earlier scan."""
+        self._failure = ""
+        self.revision += 1
+
+    def on_lookup_failed(self, error: StoreError) -> None:
+        """Show the failure on this page until a scan succeeds."""
+        self._failure = error.message
+        self.revision += 1
 
     def forget(self) -> None:
         """Scan at once."""
         self.look_again()
         self._drafts.clear()
+        self._failure = ""
 
     def action_look(self) -> None:
         """Scan as soon as possible."""
@@ -118,7 +142,8 @@ class ConflictsPage(Page):
 
     def paint(self, scene: Scene) -> None:
         seen = scene.view.siblings
-        shows = (seen, scene.filter, self._marked)
+        self._paint_problem(seen)
+        shows = (seen, scene.filter, self._marked, self._failure)
         if shows != self._shows:
             self._shows = shows
             self._keys = {} if seen is None else {one.key: one for one in seen.keys}
@@ -131,12 +156,26 @@ class ConflictsPage(Page):
                 for one in self._keys.values()
                 if scene.matches(one.key)
             ]
-            why_empty = scene.why_empty("no keys have siblings")
+            reachable = "reachable " if seen and seen.gaps else ""
+            why_empty = scene.why_empty(f"no {reachable}keys have siblings")
             if seen is None:
-                looking = "scanning for keys with siblings..."
+                looking = (
+                    "no results yet" if self._failure else "scanning for keys with siblings..."
+                )
                 why_empty = scene.why_empty(looking, "no sibling data recorded up to this point")
             self.table.show(COLUMNS, rows, why_empty)
         self.query_one("#siblings", TextPane).show(*self._sibling_lines(scene, seen))
+
+    def _paint_problem(self, seen: ConflictsSeen | None) -> None:
+        """Say above the list why it may be incomplete or out of date."""
+        problem = Text()
+        if self._failure:
+            problem = Text(f"scan failed, retrying: {self._failure}", BAD)
+        elif seen and seen.gaps:
+            problem = Text(f"partial list: {seen.gaps}; keys may be missing or stale", WARN)
+        banner = self.query_one("#scan-problem", WrappedText)
+        banner.display = bool(problem)
+        banner.show(problem)
 
     def _sibling_lines(self, scene: Scene, seen: ConflictsSeen | None) -> list[Text]:
         conflict = self.conflict

@@ -20,7 +20,7 @@ from textual.widget import Widget
 
 from kvctl.dashboard.tui.actions.menu import node_menu
 from kvctl.dashboard.tui.scene import Scene
-from kvctl.dashboard.tui.widgets.glyphs import DIM
+from kvctl.dashboard.tui.widgets.glyphs import BAD, DIM
 from kvctl.dashboard.tui.widgets.key_names import Key, bindings_of
 from kvctl.dashboard.tui.widgets.tables.fixed_table import FixedTable
 from kvctl.dashboard.view.explained import explain_absence, explain_versions
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from kvctl.dashboard.tui.actions.menu import Menu
     from kvctl.dashboard.tui.lookups import Lookups
     from kvctl.dashboard.view.explained import Explanation
+    from kvctl_node.errors import StoreError
 
 Lookup = Callable[["Lookups"], object]
 """A lookup for one page; called in a thread."""
@@ -48,6 +49,7 @@ class Host(Protocol):
     """The application, as far as pages need it."""
 
     view: ClusterView
+    page: Page
 
     def act(self, *words: str) -> None:
         """Do what a command means."""
@@ -119,6 +121,16 @@ class Page(Container):
 
     def take(self, answer: object) -> None:
         """Receive the answer of the last `lookup`. Observations are already in the view."""
+
+    def on_lookup_failed(self, error: StoreError) -> None:
+        """Report that the last `lookup` failed, unless the user has moved to another page."""
+        if self.host.page is self:
+            self.host.notify_line(error.message, BAD, error.hint)
+
+    @property
+    def awaits_recovery(self) -> bool:
+        """Whether a fault left the last lookup incomplete, so that it should be retried soon."""
+        return False
 
     def forget(self) -> None:
         """Drop the answers of lookups: the dashboard shows another cluster now."""

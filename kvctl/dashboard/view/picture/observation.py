@@ -149,6 +149,8 @@ class ConflictsSeen(msgspec.Struct, frozen=True, tag="conflicts"):
     keys: tuple[KeyConflict, ...]
     has_more: bool = False
     """Whether the scan ended at its limit."""
+    gaps: str = ""
+    """Which token ranges had no read quorum, in words; "" if the scan was complete."""
 
 
 Observation = (

@@ -1,0 +1,53 @@
+"""`scan`, `conflicts` and the dashboard's lookup during a network partition."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from kvctl.cluster.cluster import Cluster
+from kvctl.dashboard.tui.lookups import Lookups
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+from tests.cli.cli_run import Command
+
+KEYS = sorted(f"k{number}" for number in range(30))
+CONFIG = ClusterConfig(
+    nodes=tuple(NodeSpec(f"n{number}") for number in range(1, 6)),
+    quorum=QuorumConfig(3, 2, 2),
+)
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+    with Cluster(config=CONFIG) as running:
+        monkeypatch.setenv("KVCTL_HOME", str(running.home))
+        with running.client() as client:
+            for key in KEYS:
+                for value in ("one", "two"):
+                    client.put(key, value, blind=True, w=3)
+        yield running
+
+
+def test_partial_listings_show_the_larger_side_and_report_the_gaps(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    command = Command(monkeypatch)
+    cluster.partition(["n1", "n2"], ["n3", "n4", "n5"])
+    for words in (("conflicts",), ("scan", "--keys-only")):
+        failed = command(*words, "--via", "n3")
+        assert failed.code == 3 and "add --partial" in failed.stderr
+        listed = command(*words, "--partial", "-q", "-o", "jsonl")
+        assert (listed.code, sorted(line["key"] for line in listed.lines)) == (0, KEYS)
+        assert "cannot reach n1, n2)" in listed.stderr
+    minority = command("scan", "--partial", "--via", "n1")
+    assert minority.code == 6 and "otherwise complete" not in minority.stderr
+    assert "(n1 cannot reach n3, n4, n5)" in minority.stderr
+    seen = Lookups(cluster).conflicts()
+    assert [conflict.key for conflict in seen.keys] == KEYS
+    assert "cannot reach n1, n2" in seen.gaps
+
+    cluster.heal()
+    cluster.wait("converged")
+    assert command("conflicts", "--partial", "-q").stderr == ""
+    assert Lookups(cluster).conflicts().gaps == ""
