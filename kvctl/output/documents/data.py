@@ -161,6 +161,16 @@ class LoadDocument(Document):
     differing: int | UnsetType = UNSET
     """Number of keys that had a different value or could not be read when they were verified after
     the import. Present only with `--target`."""
+    format: str | UnsetType = UNSET
+    """Format that `load` read: `json`, `csv`, `tsv`, `map`, `etcd` or `consul`."""
+    header: bool | UnsetType = UNSET
+    """Whether the first row was a header. Present only for CSV and TSV."""
+    key_column: int | UnsetType = UNSET
+    """Number of the key column, starting at 1. Present only for CSV and TSV."""
+    value_column: int | UnsetType = UNSET
+    """Number of the value column. Present only for CSV and TSV, unless rows were stored as JSON."""
+    problems: list[str] | UnsetType = UNSET
+    """One description per cause of failure, with a count and the first few line numbers."""
 
 
 class DefinitionDocument(Document):
@@ -230,6 +240,9 @@ class ChangeDocument(Document, kw_only=True):
     with `--keys-only`."""
     position: str
     """Position in the change stream. Pass it to `--after` to resume after this write."""
+    missed: int
+    """Number of writes that the nodes reported as skipped since the previous line, including writes
+    to keys outside the prefix. If it is not 0, read the keys you depend on again."""
 
 
 class StoryDocument(Document):

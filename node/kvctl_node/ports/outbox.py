@@ -34,6 +34,9 @@ class Event(msgspec.Struct, frozen=True, gc=False):
 KEYS_NAMED_MAX: Final = 16
 """The most keys that one event names."""
 _BURST: Final = 64.0
+_EVENTS_PER_SKIP_REPORT: Final = 4
+"""Skipped writes are reported at a fraction of the sampling rate, to keep the cost low."""
+_SKIP_REPORT_INTERVAL_MAX_S: Final = 2.0
 
 
 class Outbox:
@@ -58,6 +61,10 @@ class Outbox:
         self._told_left, self._told_s = _BURST, 0.0
         self._silent_until_s = 0.0
         """No write is told of before; 0 if one may be at once."""
+        self.skipped_writes = 0
+        """Coordinated writes that got no `key_written` event and have not been reported yet."""
+        self.skip_report_s = 0.0
+        """Earliest monotonic time at which skipped writes are reported again."""
 
     def send(self, peer: str, message: PeerMessage) -> None:
         """Queue a message for another node."""
@@ -104,6 +111,17 @@ class Outbox:
         if self._told_left < 1.0:
             self._silent_until_s = now_s + (1.0 - self._told_left) / self._own_told_per_s
         return True
+
+    def report_skipped_writes(self, now_s: float) -> None:
+        """Record how many writes sampling has skipped, unless the last report was too recent.
+
+        The first write of a gap is therefore reported before its client gets a reply.
+        """
+        if self.skipped_writes and now_s >= self.skip_report_s:
+            self.record("writes_skipped", count=self.skipped_writes)
+            interval_s = _EVENTS_PER_SKIP_REPORT / self._own_told_per_s
+            self.skipped_writes = 0
+            self.skip_report_s = now_s + min(interval_s, _SKIP_REPORT_INTERVAL_MAX_S)
 
     def clear(self) -> None:
         """Forget everything: it was flushed, or must never be sent."""

@@ -84,6 +84,7 @@ def _counts(clock: object) -> dict[str, int]:
 EVENT_KINDS: Final = {
     # a key
     "key_written": "coordinated a {op} of {key}",
+    "writes_skipped": "coordinated writes that sampling left out of the event log: {count}",
     "copy_stored": "stored {key}, received from {peer}",
     "sibling_created": "has siblings for {key}",
     "siblings_settled": "no longer has siblings for {key}",
@@ -147,5 +148,5 @@ EVENT_KINDS: Final = {
 }
 """Kind → what the node did or saw, as a sentence without its name. Braces name fields of the event.
 """
-KEY_EVENTS: Final = frozenset(("key_written", "copy_stored"))
+KEY_EVENTS: Final = frozenset(("key_written", "writes_skipped", "copy_stored"))
 """Told of single writes, though only of a few a second when there are many."""

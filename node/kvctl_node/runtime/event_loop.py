@@ -102,6 +102,8 @@ class EventLoop:
         except StorageError:
             outbox.clear()
             raise
+        if outbox.skipped_writes:
+            outbox.report_skipped_writes(self._turn_began.monotonic_s)
         if outbox.events:
             self._journal.write(outbox.events, now)
         if outbox.to_peers or outbox.to_clients:
@@ -123,6 +125,11 @@ class EventLoop:
         give_up_s = self._clock.now().monotonic_s + DRAIN_MAX_S
         while self.turn(DRAIN_QUIET_MS) and self._clock.now().monotonic_s < give_up_s:
             continue
+        outbox, now = self._core.outbox, self._clock.now()
+        if outbox.skipped_writes:
+            outbox.report_skipped_writes(math.inf)
+            self._journal.write(outbox.events, now)
+            outbox.clear()
         mark_clean_stop(self._storage)
         self._storage.commit()
         logger.info("stopped after %d event loop iterations", self.turns)
@@ -138,6 +145,8 @@ class EventLoop:
             wait_s = self._core.timers.next_s() - self._clock.now().monotonic_s
         else:
             wait_s = self._core.timers.look_s - self._turn_began.monotonic_s
+        if self._core.outbox.skipped_writes:
+            wait_s = min(wait_s, self._core.outbox.skip_report_s - self._turn_began.monotonic_s)
         if wait_s <= 0.0:
             return 0
         # Rounded up: a poll that returns just before the timer would be followed by many more.

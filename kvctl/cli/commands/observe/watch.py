@@ -1,8 +1,8 @@
 """`kvctl watch`: keys as they change, from the events of all nodes.
 
 A node writes the event of a put before it answers the client. So whoever follows the events of all
-nodes hears of every write that was acknowledged, if the nodes tell of all: of many a second they
-tell only of some, unless `limits.writes_told_per_s` is 0.
+nodes sees every acknowledged write. Under heavy load the nodes record only a sample, unless
+`limits.writes_told_per_s` is 0, and count the rest in `writes_skipped` events.
 
     n1:3:512,n2:3:498,n3:4:77        a position: the last event of each node (generation, number)
 
@@ -13,8 +13,10 @@ it: a watch that is running has read them by then, and names the node no longer.
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Iterable, Iterator
+import time
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from heapq import merge
 from itertools import chain, islice
@@ -29,14 +31,20 @@ from kvctl.cluster.observe.node_files import NodeFiles
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.dashboard.view.picture.event_sequence import EventPosition
 from kvctl.errors import MissedChangesError
-from kvctl.output.terminal.output import one_line
+from kvctl.output.terminal.output import Output, one_line
 from kvctl.output.terminal.streams import pause_while_read
+from kvctl.output.text.counts import counted
 from kvctl.output.text.rotated_lines import RotatedLines
 from kvctl_node.config.node_directory import EVENT_FILE
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.events import NodeEvent, read_event
 
 POLL_INTERVAL_S = 0.1
+WARNING_INTERVAL_S = 1.0
+"""Minimum time between warnings about missed writes."""
+_RECORD_ALL = (
+    "to see every write, run `kvctl config set limits.writes_told_per_s=0` and restart the nodes"
+)
 _POSITION = re.compile(r"([^:]+):([0-9]{1,19}):([0-9]{1,19})")
 _READ_ALL = "read all keys again, then start a new watch without --after"
 
@@ -59,7 +67,9 @@ def watch(
     already been overwritten is marked as such.
 
     Under heavy load only a sample of the writes is reported, unless the nodes were started with
-    limits.writes_told_per_s=0. If no nodes are running, the command waits for them to start.
+    limits.writes_told_per_s=0. The other writes are counted in a warning on stderr and in the
+    `missed` field of the next JSON line. If no nodes are running, the command waits for them to
+    start.
 
     Examples:
       kvctl watch                           print changes until Ctrl-C
@@ -68,23 +78,59 @@ def watch(
     """
     directory, config = run.open_cluster()
     if config.limits.writes_told_per_s:
-        run.out.note(
-            "writes are sampled under heavy load; to see every write, run "
-            "`kvctl config set limits.writes_told_per_s=0` and restart the nodes"
-        )
+        run.out.note(f"writes are sampled under heavy load; {_RECORD_ALL}")
     run.note_if_stopped()
     feed = ChangeFeed(directory, None if after is None else parse_position(after))
     wanted = prefix.decode("utf-8", "replace")
+    gaps = _MissedWrites(run.out, has_prefix=bool(prefix))
     changes = (
         event
-        for event in feed.events()
+        for event in gaps.counting(feed.events(after_poll=gaps.warn_if_due))
         if event.kind == "key_written" and str(event.fields.get("key")).startswith(wanted)
     )
-    with closing(feed), run.connect() as client:
+    with closing(feed), closing(gaps), run.connect() as client:
         for event in islice(changes, limit):
             found = None if keys_only else _read(run, client, str(event.fields["key"]))
-            _show(run, event, found, feed.position)
+            _show(run, event, found, feed.position, gaps.take())
     run.out.end_items()
+
+
+class _MissedWrites:
+    """Count the writes that the nodes skipped, for stderr and for the next record."""
+
+    def __init__(self, out: Output, *, has_prefix: bool) -> None:
+        self._out = out
+        self._scope = " (counting all keys, not only the prefix)" if has_prefix else ""
+        self._since_record = self._since_warning = 0
+        self._next_warning_s = -math.inf
+        self._hint = _RECORD_ALL
+
+    def counting(self, events: Iterable[NodeEvent]) -> Iterator[NodeEvent]:
+        """Yield the events unchanged, adding up the writes that they report as skipped."""
+        for event in events:
+            count = event.fields.get("count") if event.kind == "writes_skipped" else None
+            if isinstance(count, int):
+                self._since_record += count
+                self._since_warning += count
+            yield event
+
+    def take(self) -> int:
+        """Return the number of writes missed since the previous call."""
+        missed, self._since_record = self._since_record, 0
+        return missed
+
+    def warn_if_due(self) -> None:
+        """Warn about missed writes, unless the previous warning was too recent."""
+        if time.monotonic() >= self._next_warning_s:
+            self.close()
+
+    def close(self) -> None:
+        """Warn about any missed writes that have not been reported yet."""
+        if self._since_warning:
+            missed = counted(self._since_warning, "write")
+            self._out.warn(f"missed {missed} under heavy load{self._scope}", self._hint)
+            self._since_warning, self._hint = 0, ""
+            self._next_warning_s = time.monotonic() + WARNING_INTERVAL_S
 
 
 def _read(run: Invocation, client: Client, key: str) -> GetResult | None:
@@ -96,7 +142,9 @@ def _read(run: Invocation, client: Client, key: str) -> GetResult | None:
         return None
 
 
-def _show(run: Invocation, event: NodeEvent, found: GetResult | None, position: str) -> None:
+def _show(
+    run: Invocation, event: NodeEvent, found: GetResult | None, position: str, missed: int
+) -> None:
     key, op, dot = (event.fields.get(name) for name in ("key", "op", "dot"))
     siblings = () if found is None else found.siblings
     document = {
@@ -108,6 +156,7 @@ def _show(run: Invocation, event: NodeEvent, found: GetResult | None, position: 
         "sure": event.fields.get("sure", True),
         "now": None if found is None else [one.to_json() for one in siblings],
         "position": position,
+        "missed": missed,
     }
     shown = "\t".join(one_line(one.value) for one in siblings if one.value is not None)
     if op == "del":
@@ -161,10 +210,11 @@ class ChangeFeed:
         """After the last event that was taken."""
         return ",".join(f"{name}:{one[0]}:{one[1]}" for name, one in sorted(self._places.items()))
 
-    def events(self) -> Iterator[NodeEvent]:
+    def events(self, after_poll: Callable[[], None] = lambda: None) -> Iterator[NodeEvent]:
         """Each once, merged by time as far as they are there; waits for more, while somebody reads.
 
-        Raises `MissedChangesError` if some are gone already.
+        `after_poll` is called whenever the available events have been yielded. Raises
+        `MissedChangesError` if some are gone already.
         """
         while True:
             left = tuple(self._nodes.left)
@@ -177,6 +227,7 @@ class ChangeFeed:
             for name in left:
                 self._nodes.forget(name)
                 self._places.pop(name, None)
+            after_poll()
             pause_while_read(POLL_INTERVAL_S)
             self._nodes.look_for_nodes()
 

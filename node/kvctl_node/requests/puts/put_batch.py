@@ -108,6 +108,8 @@ class PutBatch(RequestBatch[ClientPut, Minted]):
             if at in self._apart:
                 continue
             if not outbox.may_tell(began_s):
+                answered_apart = sum(index > at for index in self._apart)
+                outbox.skipped_writes += len(self._requests) - at - answered_apart
                 break
             tell_written(outbox, request, minted, acked, self.slots)
 

@@ -400,6 +400,8 @@ class PutCoordinator(RequestCoordinator):
         outbox, acked = self.here.outbox, self._quorum.acked
         if outbox.may_tell(self.began.monotonic_s):
             tell_written(outbox, self._request, self._minted, acked, self._slots, is_sure=is_sure)
+        else:
+            outbox.skipped_writes += 1
 
     def _success(self) -> PutDone:
         return put_answers.put_done(
