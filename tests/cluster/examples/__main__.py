@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 
 import kvctl
-from tests.cluster.examples.shown_commands import agrees, reader_of, shown_commands
+from tests.cluster.examples.shown_commands import reader_of, shown_commands
 from tests.unit.manual.generated import with_tables
 
 ROOT = Path(__file__).parents[3]
@@ -33,7 +33,7 @@ def with_outputs(page: str, shared: kvctl.Cluster) -> str:
             printed.append(text)
             print(f"  {one.command}: {code}")
     for one, text in reversed(list(zip(shown, printed, strict=True))):
-        if one.output and not ("..." in one.output and agrees(one.output, text)):
+        if one.output and not ("..." in one.output and one.matches(text)):
             lines[one.begin : one.end] = [
                 f"{one.indentation}{line}".rstrip() for line in text.splitlines()
             ]

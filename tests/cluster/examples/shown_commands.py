@@ -4,7 +4,7 @@ A line of code that begins with `$ ` is a command, and the lines below it are it
 in an `sh` block continues while its lines end with `&&`. It is typed starting at `kvctl up`, and
 the next `text` block is its output.
 
-* Numbers may differ, and how the text is wrapped. All other words have to be there.
+* Line wrapping and values that vary between runs may differ (see `masking`); the rest must match.
 * `...` stands for any text.
 * A command ends with 0, unless its output has an error.
 * The output of a command may be left out, except after `-q`, which promises that there is none.
@@ -30,6 +30,7 @@ from typing import NamedTuple
 
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.home import Home
+from tests.cluster.examples.masking import agrees
 from tests.ports import free_ports
 from tests.tui.doors.terminal import Terminal
 
@@ -52,9 +53,6 @@ _INTERRUPT = "^C"
 _LEFT_EARLY = 130
 _PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)
 _TOML = re.compile(r"```toml\n(.*?)```", re.DOTALL)
-_NUMBER = re.compile(r"\d+([.,:]\d+)*(m?s\b)?")
-_REPEATED = re.compile(r"""(n0|"n0"|\["n0",0\])(,?\1)+""")
-"""Nodes in a list, and the entries of a clock in JSON."""
 
 
 class ShownCommand(NamedTuple):
@@ -67,6 +65,10 @@ class ShownCommand(NamedTuple):
     end: int = 0
     """The lines of the output, counted from 0; `end` is the first one after it."""
     indentation: str = ""
+
+    def matches(self, printed: str) -> bool:
+        """Return whether the command printed the output that the page shows."""
+        return agrees(self.output.removesuffix(_INTERRUPT), printed, self.command)
 
 
 def shown_commands(text: str) -> list[ShownCommand]:
@@ -109,17 +111,6 @@ def _is_output(line: str, indentation: str) -> bool:
     return line.startswith(indentation) or not line.strip()
 
 
-def agrees(shown: str, printed: str) -> bool:
-    """Whether a command printed what its page shows."""
-    parts = [re.escape(_essence(part)) for part in shown.removesuffix(_INTERRUPT).split("...")]
-    return re.fullmatch(".*".join(parts), _essence(printed)) is not None
-
-
-def _essence(text: str) -> str:
-    """The words: no spaces, all numbers alike, and so are lists of nodes and clocks."""
-    return _REPEATED.sub(r"\1", "".join(_NUMBER.sub("0", text).split()))
-
-
 class Reader:
     """Somebody who types what a page shows."""
 
@@ -153,7 +144,7 @@ class Reader:
         ) as terminal:
             leaves_early = True
             if shown.output.endswith(_INTERRUPT):
-                terminal.until(lambda text: agrees(shown.output, self._seen(text)))
+                terminal.until(lambda text: shown.matches(self._seen(text)))
                 os.killpg(terminal.process.pid, signal.SIGINT)
             elif "dashboard" in shown.command:
                 terminal.until(lambda text: "help" in text)
@@ -206,10 +197,10 @@ def check_page(page: str, shared: Cluster, folder: Path, *, seen_in: str = "") -
         for shown in shown_commands(page):
             printed, code = reader.type(shown)
             is_told = shown.output or shown.command.endswith(" -q")  # then nothing is to be seen
-            assert not is_told or agrees(shown.output, printed), (shown.command, printed)
+            assert not is_told or shown.matches(printed), (shown.command, printed)
             fails = "error:" in shown.output and "echo $?" not in shown.command
             assert (code != 0) == fails, (shown.command, code, printed)
-            assert "kvctl itself failed" not in printed
+            assert "internal error" not in printed, (shown.command, printed)
         programs = [one for one in _PYTHON.findall(page) if one not in _PYTHON.findall(seen_in)]
         tests = []
         for number, program in enumerate(programs):

@@ -12,7 +12,6 @@ import pytest
 from kvctl.cluster.cluster import Cluster
 from tests.cluster.examples.__main__ import PAGES, README
 from tests.cluster.examples.shown_commands import (
-    agrees,
     check_page,
     has_examples,
     has_own_cluster,
@@ -28,23 +27,6 @@ def test_what_a_page_shows_works_and_prints_what_stands_there(
     name: str, three_nodes: Cluster, tmp_path: Path
 ) -> None:
     check_page(TEXTS[name], three_nodes, tmp_path)
-
-
-@pytest.mark.parametrize(
-    ("shown", "printed", "is_same"),
-    [
-        ("stored k on n2, n1.", "stored k on n1, n3,\nn2.", True),
-        ("done after 3.01s.", "done after 12s.", True),
-        ('version=[["n1",1]] by ["n1"]', 'version=[["n1",2],["n3",1]] by ["n3","n1"]', True),
-        ("one ... end", "one and more end", True),
-        ("2 versions", "2 values", False),
-        ("done.", "done. But not all.", False),
-    ],
-)
-def test_numbers_may_differ_from_a_page_but_no_word(
-    shown: str, printed: str, is_same: bool
-) -> None:
-    assert agrees(shown, printed) == is_same
 
 
 def test_commands_and_their_outputs_are_found_in_both_kinds_of_code() -> None:
