@@ -23,7 +23,7 @@ from kvctl.experiments.check.checkers.totals import check_totals
 from kvctl.experiments.check.checkers.transaction_order import check_serializability
 from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.experiments.check.history.history import History
-from kvctl.experiments.check.history.problems import HistoryError
+from kvctl.experiments.check.history.problems import HistoryError, Problem
 from kvctl.experiments.check.models import MODELS
 from kvctl.experiments.check.verdict import Finding, Verdict, conclude
 from kvctl_node.errors import InvalidRequestError
@@ -50,14 +50,11 @@ def check(
         )
     names = (promised,) if isinstance(promised, str) else promised or ()
     demanded = frozenset(guarantee_named(name) for name in names)
-    misfits = [
-        f"invalid operation at index {one.invoked}: {why}"
-        for one in history.operations
-        if (why := model.misfit(one))
-    ]
-    if misfits:
-        raise HistoryError(
-            misfits, hint=f"specify the workload that produced the history: {', '.join(MODELS)}"
+    if misfits := [(one, why) for one in history.operations if (why := model.misfit(one))]:
+        numbers = dict(zip((one.index for one in history.lines), history.line_numbers, strict=True))
+        raise HistoryError.from_problems(
+            (Problem(numbers[one.invoked], f"invalid {one.f}", why) for one, why in misfits),
+            hint=f"specify the workload that produced the history: {', '.join(MODELS)}",
         )
     accounts = [KeyAccount(model, key, found) for key, found in history.by_key.items()]
     by_value = _by_elements(accounts) if model.has_elements else check_totals(accounts)
