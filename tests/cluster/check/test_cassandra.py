@@ -164,6 +164,8 @@ def test_a_check_shows_what_the_last_writer_costs(
     )
     verdict = run_check(plan, out=tmp_path / "run").verdict
     assert verdict.result is result, verdict.why
+    with connect_to(url) as client:
+        assert not list(client.scan("check-"))
     if workload == "set":
         assert verdict.violations[0].guarantee is Guarantee.DURABILITY
         assert "was acknowledged and then lost" in verdict.why
@@ -174,3 +176,50 @@ def test_it_is_measured_and_left_as_it_was(url: str) -> None:
     report = run_bench(WorkerOrder(options, target=url, r=1, w=1))
     assert report.ops > 0
     assert (report.errors, report.removed) == (0, 50)
+
+
+RECORD = b'{"key":"a","value":"1"}'
+
+
+@pytest.mark.parametrize("keyspace", ["MyApp", "order"])
+def test_a_keyspace_can_have_capitals_or_a_reserved_name(
+    keyspace: str, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kvctl, target = Command(monkeypatch), f"{url}/{keyspace}"
+    loaded = kvctl("load", "--target", target, stdin=RECORD)
+    assert loaded.code == 0, loaded.stderr
+    assert [line["value"] for line in kvctl("dump", "--target", target).lines] == ["1"]
+
+
+def test_a_system_keyspace_is_rejected(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    refused = Command(monkeypatch)("load", "--target", f"{url}/system", stdin=RECORD)
+    assert (refused.code, "is reserved" in refused.stderr) == (2, True), refused.stderr
+
+
+def test_a_table_without_a_value_column_is_rejected(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with connect_to(url) as client:
+        client.target.session.execute(
+            'CREATE KEYSPACE "Shop" '
+            "WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}"
+        )
+        client.target.session.execute('CREATE TABLE "Shop".records (key blob PRIMARY KEY)')
+    refused = Command(monkeypatch)("load", "--target", f"{url}/Shop", stdin=RECORD)
+    assert (refused.code, "column 'value' is missing" in refused.stderr) == (2, True)
+
+
+def test_cqlshrc_alone_is_enough_to_log_in_over_tls(
+    node: tuple[str, Path], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    url, certificate = node
+    monkeypatch.setenv("HOME", str(tmp_path))
+    for name in ("CASSANDRA_USERNAME", "CASSANDRA_PASSWORD", "SSL_CERTFILE"):
+        monkeypatch.delenv(name, raising=False)
+    (tmp_path / ".cassandra").mkdir()
+    (tmp_path / ".cassandra" / "cqlshrc").write_text(
+        f"[authentication]\nusername = cassandra\npassword = {PASSWORD}\n"
+        f"[connection]\nssl = true\n[certfiles]\n127.0.0.1 = {certificate}\n"
+    )
+    loaded = Command(monkeypatch)("load", "--target", url, stdin=RECORD)
+    assert loaded.code == 0, loaded.stderr

@@ -115,6 +115,15 @@ def test_another_store_is_measured_by_the_same_load_and_left_as_it_was(url: str)
         assert not list(client.scan("bench/"))
 
 
+def test_a_check_deletes_its_own_keys_and_no_others(url: str) -> None:
+    with connect_to(url) as client:
+        with client.batch() as batch:
+            batch.put("check-mine", b"1")
+        verdict = run_check(Plan(workload="set", seed=1, seconds=0.5, target=url)).verdict
+        assert verdict.result is Result.VALID, verdict.why
+        assert [record.key for record in client.scan("check-")] == [b"check-mine"]
+
+
 LOCKED = "--requirepass s3cr:t --maxmemory 3mb --maxmemory-policy noeviction"
 
 

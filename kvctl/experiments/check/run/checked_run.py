@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager
 from itertools import count
@@ -24,6 +25,8 @@ from kvctl.experiments.check.targets.kvctl_cluster import KvctlCluster
 from kvctl.experiments.check.targets.target import Asked, Target
 from kvctl.experiments.check.targets.url import target_at
 from kvctl.experiments.check.verdict import Result, Verdict
+
+log = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT_S = 2.5
 """Short, so that a client does not wait long for a paused server, and longer than most servers
@@ -61,11 +64,13 @@ def run_check(
     out: Path | None = None,
     on_moment: OnMoment = lambda moment, violations: None,
     is_load_over: Callable[[], bool] = lambda: False,
+    on_warning: Callable[[str], None] = log.warning,
 ) -> CheckedRun:
     """Test a running cluster, the target of the plan's URL, or a new cluster.
 
     `cluster`: its name; `home`: the home of kvctl, by default as for `kvctl.connect`;
-    `is_load_over`: can end the load early, see `Trial.run`.
+    `is_load_over`: can end the load early, see `Trial.run`; `on_warning`: receives a message if
+    the run's keys cannot be deleted from an existing cluster or store afterward.
 
     The files go to `out`. Without it they are kept only if the verdict is not valid, in `checks` in
     kvctl's home. The caller writes the files that were not written during the run, so that a full
@@ -78,15 +83,15 @@ def run_check(
     if directory is not None:
         directory.make(plan)
     with _opened(plan, cluster, home) as target:
-        promised = demanded or target.promised
-        recorder = _recorder(directory)
-        watch = Watch(recorder, model, promised)
-        try:
-            Trial(plan, target, recorder).run(
-                lambda moment: on_moment(moment, watch.look), is_load_over
-            )
-        finally:
-            recorder.close()
+        with closing(_recorder(directory)) as recorder:
+            watch = Watch(recorder, model, demanded or target.promised)
+            trial = Trial(plan, target, recorder)
+            try:
+                trial.run(lambda moment: on_moment(moment, watch.look), is_load_over)
+            finally:
+                if cluster is not None or plan.target:
+                    trial.delete_keys(on_warning)
+        promised = demanded or target.promised  # the run may have shown one to be untestable
     history = History(recorder.lines)
     verdict = check(history, model, promised=promised)
     is_recorded = directory is not None and recorder.failure is None

@@ -6,6 +6,8 @@ after several runs.
 
 from __future__ import annotations
 
+from shlex import quote
+
 import msgspec
 
 from kvctl.experiments.check.run.fault_schedule import FaultKind
@@ -59,7 +61,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             "--clients": self.clients,
             "--rate": f"{self.rate_hz:g}" if self.rate_hz else None,
             "--own-keys": "" if self.own_keys else None,
-            "--target": without_password(self.target) or None,
+            "--target": quote(without_password(self.target)) if self.target else None,
             "--nodes": None if self.nodes == USUAL_NODES else self.nodes,
             "-r": self.r,
             "-w": self.w,

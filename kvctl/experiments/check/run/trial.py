@@ -5,7 +5,8 @@
     target                                          ├ settles ┤
     final reads, of every key from every server                ├──┤
 
-A write that the final reads miss is lost. If they differ, the replicas differ.
+A write that the final reads miss is lost. If they differ, the replicas differ. A target whose
+reads repair its replicas compares them before the final reads instead.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ from kvctl.experiments.check.run.plan import Plan
 from kvctl.experiments.check.run.workloads import WORKLOADS, Session, Step, Workload
 from kvctl.experiments.check.targets.store import Store
 from kvctl.experiments.check.targets.target import Target
+from kvctl.output.text.counts import counted
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
 LOOK_EVERY_S = 0.25
@@ -38,6 +40,7 @@ OPERATIONS_PER_KEY = 200
 """Then clients change to new keys, so that lists stay short and the linearizability search fast."""
 REST_S = 0.05
 """Pause after a failed operation, so that quick refusals do not fill the history."""
+DELETE_ATTEMPTS = 3
 
 
 class Moment(NamedTuple):
@@ -88,6 +91,29 @@ class Trial:
         if self._settle():
             on_look(self._moment("final reads", 0.0))
             self._read_all()
+
+    def delete_keys(self, on_warning: Callable[[str], None]) -> None:
+        """Delete the keys of this run from the target, and warn if any remain."""
+        remaining, failures = self._keys(), 0
+        while remaining:
+            try:
+                with closing(self._target.open_cleanup_store()) as store:
+                    while remaining:
+                        store.write(remaining[-1], None)
+                        remaining.pop()
+                        failures = 0
+            except StoreError as error:
+                failures += 1
+                if failures == DELETE_ATTEMPTS:
+                    on_warning(
+                        f"could not delete {counted(len(remaining), 'test key')} with the prefix "
+                        f"{self._prefix!r}: {error.message}"
+                    )
+                    return
+
+    def _keys(self) -> list[str]:
+        """Return every key that a client has used."""
+        return list(dict.fromkeys(one.key for one in self._recorder.lines if one.key is not None))
 
     def _work(self, place: int) -> None:
         """What one client does until it is stopped. `place`: its number, from 0."""
@@ -163,25 +189,41 @@ class Trial:
         return Moment(phase, left_s, operations, self._nemesis.active, self._nemesis.hits)
 
     def _settle(self) -> bool:
+        """Wait for convergence and record the outcome. Return whether final reads can follow."""
         began_s = time.monotonic()
-        error, disturbed = None, {}
+        error, disturbed = None, False
         try:
             self._target.settle(self._plan.settle_s)
         except (WaitTimeoutError, NodeStartError) as failure:
             error = failure.message
         except StoreError as failure:
-            error, disturbed = failure.message, {"disturbed": True}
+            error, disturbed = failure.message, True
         seconds = round(time.monotonic() - began_s, 3)
-        value = {"settled": error is None, "seconds": seconds, **disturbed}
+        is_readable = error is None
+        if is_readable:
+            try:
+                error = self._divergence()
+            except StoreError as failure:
+                error, disturbed = f"the replicas were not compared: {failure.message}", True
+        value = {"settled": error is None, "seconds": seconds}
+        if disturbed:
+            value["disturbed"] = True
         self._recorder.note(NEMESIS, LineType.INFO, SETTLE, None, value, error=error)
-        return error is None
+        return is_readable
+
+    def _divergence(self) -> str | None:
+        """Describe the keys whose replicas differ, or return None if there are none."""
+        keys = self._target.divergent_keys(self._keys())
+        if not keys:
+            return None
+        others = f" and {counted(len(keys) - 1, 'other key')}" if len(keys) > 1 else ""
+        return f"the replicas of {keys[0]}{others} differ"
 
     def _read_all(self) -> None:
         """Read every key that was used, from every server."""
-        keys = dict.fromkeys(line.key for line in self._recorder.lines if line.key is not None)
         reader, read = Session(self._plan.clients), Step("read")
         with closing(self._target.open_store()) as store:
-            for key, node in product(keys, self._target.readers):
+            for key, node in product(self._keys(), self._target.readers):
                 self._do(store, reader, key, read, node=node, final=True)
 
 

@@ -22,7 +22,7 @@ import msgspec
 from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.experiments.check.targets.local_servers import LocalServers
 from kvctl.experiments.check.targets.store import ChangedError, Reading, Record, Store, bytes_of
-from kvctl.experiments.check.targets.store_url import LOGIN_HINT, StoreUrl
+from kvctl.experiments.check.targets.store_url import LOGIN_HINT, StoreUrl, split_server
 from kvctl_node.errors import IndeterminateError, UnavailableError
 
 REQUEST_TIMEOUT_S = 2.0
@@ -45,8 +45,7 @@ class EtcdConnection:
     def __init__(self, server: str, url: StoreUrl) -> None:
         """Raises `OSError`, `HTTPException` or `UnavailableError`."""
         self._server = server
-        host, _, port = server.rpartition(":")
-        self._http = HTTPConnection(host, int(port), timeout=REQUEST_TIMEOUT_S)
+        self._http = HTTPConnection(*split_server(server), timeout=REQUEST_TIMEOUT_S)
         self._http.connect()
         self._headers: dict[str, str] = {}
         if url.user:

@@ -25,6 +25,7 @@ from kvctl.cluster.processes.node_processes import (
 from kvctl.cluster.processes.ports import server_at
 from kvctl.errors import NodeStartError, WaitTimeoutError
 from kvctl.experiments.check.run.fault_schedule import FaultKind, PlannedFault
+from kvctl.experiments.check.targets.store_url import split_server
 from kvctl.experiments.check.targets.target import Course, Target
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -94,8 +95,7 @@ class LocalServers(Target):
 
 
 def _found(node: str) -> psutil.Process | None:
-    host, _, port = node.rpartition(":")
-    return server_at(host, int(port))
+    return server_at(*split_server(node))
 
 
 def _listening(node: str) -> psutil.Process:

@@ -34,7 +34,7 @@ from kvctl.experiments.check.targets.store import (
     bytes_of,
     name_of,
 )
-from kvctl.experiments.check.targets.store_url import LOGIN_HINT, StoreUrl
+from kvctl.experiments.check.targets.store_url import LOGIN_HINT, StoreUrl, split_server
 from kvctl.experiments.check.targets.target import IN_THE_END
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
@@ -205,16 +205,15 @@ def connected(url: StoreUrl, *, is_cluster: bool) -> Redis | RedisCluster:
     if not is_cluster:
         return client_of(url.servers[0], url)
     node: Any = ClusterNode  # untyped in the library
-    places = [server.rpartition(":") for server in url.servers]
     return RedisCluster(
-        startup_nodes=[node(host, int(port)) for host, _, port in places], **_options(url)
+        startup_nodes=[node(*split_server(server)) for server in url.servers], **_options(url)
     )
 
 
 def client_of(server: str, url: StoreUrl) -> Redis:
     """A client of one server, which it connects to with its first command."""
-    host, _, port = server.rpartition(":")
-    return Redis(host, int(port), db=int(url.database or 0), **_options(url))
+    host, port = split_server(server)
+    return Redis(host, port, db=int(url.database or 0), **_options(url))
 
 
 def _options(url: StoreUrl) -> dict[str, Any]:

@@ -4,6 +4,8 @@
     etcd://[USER:PASSWORD@]HOST:PORT[,HOST:PORT...]
     cassandra://[USER@]HOST[,HOST...][:PORT][/KEYSPACE]
 
+An IPv6 address is written in brackets: `cassandra://[::1]:9042`.
+
 A password is used and never shown: what is printed or written down has the URL without it. Where it
 is missing, it is taken from where the stores' own clients have it.
 """
@@ -12,6 +14,7 @@ from __future__ import annotations
 
 import os
 import re
+from ipaddress import IPv6Address
 from typing import NamedTuple
 from urllib.parse import unquote
 
@@ -66,8 +69,8 @@ def parse_url(text: str) -> StoreUrl:
     servers = [server.rstrip("/") for server in servers]
     scheme = _SCHEMES.get(name)
     if scheme is not None and scheme.usual_port and servers:
-        port = servers[-1].partition(":")[2] or scheme.usual_port
-        servers = [server if ":" in server else f"{server}:{port}" for server in servers]
+        port = servers[-1].rpartition(":")[2] if _has_port(servers[-1]) else scheme.usual_port
+        servers = [server if _has_port(server) else f"{server}:{port}" for server in servers]
     if (
         scheme is None
         or not servers
@@ -77,7 +80,7 @@ def parse_url(text: str) -> StoreUrl:
         raise InvalidRequestError(
             f"invalid store URL {without_password(text)!r}",
             hint="use redis://HOST:PORT, etcd://HOST:PORT or cassandra://HOST; separate multiple "
-            "servers with commas",
+            "servers with commas, and put an IPv6 address in brackets",
         )
     if password and scheme.hides_password:
         raise InvalidRequestError(
@@ -99,6 +102,25 @@ def without_password(text: str) -> str:
     return re.sub(r"(//[^:@/]*):.*@", r"\1@", text, flags=re.DOTALL).replace("//@", "//")
 
 
+def split_server(server: str) -> tuple[str, int]:
+    """Split HOST:PORT, removing the brackets around an IPv6 address."""
+    host, _, port = server.rpartition(":")
+    return _without_brackets(host), int(port)
+
+
+def _without_brackets(host: str) -> str:
+    return host[1:-1] if host.startswith("[") and host.endswith("]") else host
+
+
+def _has_port(server: str) -> bool:
+    return ":" in server.rpartition("]")[2]
+
+
 def _is_place(server: str) -> bool:
     host, _, port = server.rpartition(":")
+    if re.search(r"[:\[\]]", host):
+        try:
+            IPv6Address(_without_brackets(host))
+        except ValueError:
+            return False
     return bool(host) and port.isdecimal() and 0 < int(port) < 65536

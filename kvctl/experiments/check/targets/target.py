@@ -61,6 +61,18 @@ class Target(ABC):
     def open_store(self) -> Store:
         """A connection for one client."""
 
+    def open_cleanup_store(self) -> Store:
+        """Return a connection for deleting the keys of a finished run."""
+        return self.open_store()
+
+    def divergent_keys(self, keys: Sequence[str]) -> Sequence[str]:
+        """Return the keys whose replicas differ, if the final reads cannot reveal that.
+
+        A run calls this after `settle` and before the final reads, which may repair the replicas.
+        Raise `StoreError` if the replicas cannot be compared.
+        """
+        return ()
+
     def missing_definition(self) -> Sequence[str]:
         """The statements that `define` would carry out; () if records can be stored."""
         return ()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from importlib.util import find_spec
 
 from kvctl.experiments.check.targets.etcd import EtcdCluster
-from kvctl.experiments.check.targets.store_url import parse_url
+from kvctl.experiments.check.targets.store_url import StoreUrl, parse_url
 from kvctl.experiments.check.targets.target import USUAL, Asked, Target
 from kvctl_node.errors import InvalidRequestError
 
@@ -31,6 +31,18 @@ def target_at(text: str, asked: Asked = USUAL) -> Target:
         from kvctl.experiments.check.targets.redis import RedisServers  # noqa: PLC0415 - may not be installed
 
         return RedisServers(url)
-    from kvctl.experiments.check.targets.cassandra.servers import CassandraServers  # noqa: PLC0415 - the same
+    return _cassandra_at(url, asked)
 
-    return CassandraServers(url, asked)
+
+def _cassandra_at(url: StoreUrl, asked: Asked) -> Target:
+    """Import the optional driver, which selects its event loop on import, and connect."""
+    from cassandra import DependencyException  # noqa: PLC0415
+
+    try:
+        from kvctl.experiments.check.targets.cassandra import servers  # noqa: PLC0415
+    except DependencyException as error:
+        raise InvalidRequestError(
+            "the Cassandra driver has no event loop: neither libev nor asyncore is available",
+            hint="run `pip install pyasyncore`",
+        ) from error
+    return servers.CassandraServers(url, asked)

@@ -2,16 +2,18 @@
 
 Opening one takes longer than a thousand requests, and it carries as many as are wanted.
 
-A request is repeated on another server if it got no answer. A write has its time from the client,
-so the second copy of it changes nothing. `Unavailable` comes before anything is stored. A time-out
-may come after it: those of plain writes have the kind SIMPLE, and other kinds belong to batches,
-counters and transactions, which are not used here
+The driver's client timeout bypasses the retry policy, so only speculative execution gets a request
+past a coordinator that hangs. Writes carry a client timestamp, which makes a duplicate harmless.
+
+`Unavailable` means that nothing was stored, whereas a write that timed out may have been applied.
+Batches, counters and transactions, whose timeouts mean something else, are not used here
 (https://github.com/apache/cassandra/blob/trunk/doc/native_protocol_v5.spec, section 8).
 """
 
 from __future__ import annotations
 
 import logging
+import random
 from collections.abc import Sequence
 from typing import Any
 
@@ -33,17 +35,19 @@ from cassandra.cluster import (
     NoHostAvailable,
     Session,
 )
+from cassandra.connection import ConnectionException
 from cassandra.policies import (
     ConstantReconnectionPolicy,
+    ConstantSpeculativeExecutionPolicy,
     DCAwareRoundRobinPolicy,
     RetryPolicy,
     TokenAwarePolicy,
 )
-from cassandra.protocol import IsBootstrappingErrorMessage, OverloadedErrorMessage
+from cassandra.protocol import ErrorMessage, IsBootstrappingErrorMessage, OverloadedErrorMessage
 from cassandra.query import tuple_factory
 
 from kvctl.experiments.check.targets.cassandra.login import login, tls
-from kvctl.experiments.check.targets.store_url import StoreUrl
+from kvctl.experiments.check.targets.store_url import StoreUrl, split_server
 from kvctl.experiments.check.targets.target import Asked
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
@@ -52,6 +56,11 @@ REQUEST_TIMEOUT_S = 10.0
 """Longer than the servers' own limits, so that they can say what became of a write."""
 SCHEMA_TIMEOUT_S = 60.0
 RECONNECT_S = 1.0
+SPECULATION_DELAY_S = 0.5
+"""Time without a response after which an idempotent request is also sent to the next node."""
+SPECULATIVE_EXECUTIONS = 2
+DRIVER_ERRORS = (NoHostAvailable, DriverException, ErrorMessage, ConnectionException)
+"""The exceptions of a failed request, which have no common base class."""
 
 logging.getLogger("cassandra").addHandler(logging.NullHandler())  # what matters is an error here
 
@@ -61,7 +70,7 @@ def connected(url: StoreUrl, asked: Asked) -> Session:
     cluster = _cluster(url, asked)
     try:
         return cluster.connect()
-    except (NoHostAvailable, DriverException, OSError) as error:
+    except (*DRIVER_ERRORS, OSError) as error:
         cluster.shutdown()
         centers = {host.datacenter for host in cluster.metadata.all_hosts()} - {None}
         if asked.dc and centers and asked.dc not in centers:
@@ -75,36 +84,56 @@ def connected(url: StoreUrl, asked: Asked) -> Session:
 def _cluster(url: StoreUrl, asked: Asked) -> Cluster:
     """The servers as the driver knows them before it connects."""
     known = login(url)
-    places = [server.rpartition(":") for server in url.servers]
+    places = [split_server(server) for server in url.servers]
+    timeout_s = asked.timeout_s or REQUEST_TIMEOUT_S
     profile = ExecutionProfile(
         load_balancing_policy=any_replica(asked.dc or ""),
         retry_policy=OnAnotherServer(),
-        request_timeout=asked.timeout_s or REQUEST_TIMEOUT_S,
+        request_timeout=timeout_s,
+        speculative_execution_policy=ConstantSpeculativeExecutionPolicy(
+            min(SPECULATION_DELAY_S, timeout_s / (SPECULATIVE_EXECUTIONS + 1)),
+            SPECULATIVE_EXECUTIONS,
+        ),
         row_factory=tuple_factory,
     )
     try:
         return Cluster(
-            [(host, int(port)) for host, _, port in places],
-            port=int(places[0][2]),
+            places,
+            port=places[0][1],
             auth_provider=PlainTextAuthProvider(*known) if known else None,
-            ssl_context=tls(),
+            ssl_context=tls(url),
             connect_timeout=CONNECT_TIMEOUT_S,
             control_connection_timeout=CONNECT_TIMEOUT_S,
             reconnection_policy=ConstantReconnectionPolicy(RECONNECT_S, max_attempts=None),
             execution_profiles={EXEC_PROFILE_DEFAULT: profile},
         )
     except UnresolvableContactPoints as error:
-        hosts = ", ".join(host for host, _, _ in places)
+        hosts = ", ".join(host for host, _ in places)
         raise UnavailableError(f"cannot resolve {hosts}") from error
 
 
-def any_replica(dc: str) -> TokenAwarePolicy:
-    """Sends each request to any of the key's replicas in a data center; "": that of the server.
+class RandomReplicaPolicy(TokenAwarePolicy):  # type: ignore[misc]  # the driver has no types
+    """Route a request to the key's replicas in random order, then to the other local nodes.
 
-    By itself the driver always takes the first one. Then nobody notices what the others miss, and
-    all wait for one server that has stopped.
+    Always starting at the first replica would hide stale data on the others. The driver's
+    `shuffle_replicas` shuffles a list that all requests share, so a plan that is still in use can
+    repeat one replica and skip another.
     """
-    return TokenAwarePolicy(DCAwareRoundRobinPolicy(dc), shuffle_replicas=True)
+
+    def make_query_plan(self, working_keyspace: str | None = None, query: Any = None) -> Any:
+        # Not a generator: retries and speculative executions advance it from different threads.
+        hosts = list(self._child_policy.make_query_plan(working_keyspace, query))
+        key = None if query is None else query.routing_key
+        if key is None or not query.keyspace:
+            return iter(hosts)
+        replicas = set(self._cluster_metadata.get_replicas(query.keyspace, key))
+        random.shuffle(hosts)
+        return iter(sorted(hosts, key=replicas.__contains__, reverse=True))
+
+
+def any_replica(dc: str) -> RandomReplicaPolicy:
+    """Return the routing policy for a data center, or for that of the contact point if empty."""
+    return RandomReplicaPolicy(DCAwareRoundRobinPolicy(dc))
 
 
 def carry_out(session: Session, statements: Sequence[str]) -> None:
@@ -123,7 +152,7 @@ def answer_of(future: Any, *, writes: bool) -> Any:
     """Raises `StoreError`."""
     try:
         return future.result()
-    except (NoHostAvailable, DriverException) as error:
+    except DRIVER_ERRORS as error:
         raise failure_of(error, future, writes=writes) from error
 
 
@@ -151,7 +180,7 @@ class OnAnotherServer(RetryPolicy):  # type: ignore[misc]  # the driver has no t
 
 
 def failure_of(error: Exception, future: Any, *, writes: bool) -> StoreError:
-    """The error of a request. `future`: the driver's, which knows whom the request was sent to."""
+    """Translate a driver error. For a write, `future` shows which nodes received the request."""
     if isinstance(error, InvalidRequest):
         return InvalidRequestError(_told(error))
     if isinstance(error, Unauthorized):

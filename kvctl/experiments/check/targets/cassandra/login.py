@@ -1,15 +1,18 @@
-"""User, password and TLS, from where `cqlsh` has them, the shell of Cassandra.
+"""Credentials and TLS settings, read from the same files as `cqlsh`.
 
-`CASSANDRA_USERNAME` and `CASSANDRA_PASSWORD`, else `~/.cassandra/credentials`:
+The username and the password each come from the first of these that has one:
 
-    [PlainTextAuthProvider]
-    username = fred
-    password = ...
+1. the URL (username only), `CASSANDRA_USERNAME` and `CASSANDRA_PASSWORD`;
+2. `[PlainTextAuthProvider]` or `[plain_text_auth]` in the credentials file, which is
+   `~/.cassandra/credentials` unless cqlshrc sets `credentials` under `[authentication]`;
+3. `[authentication]` or `[auth_provider]` in `~/.cassandra/cqlshrc`.
 
-TLS, if `~/.cassandra/cqlshrc` has `ssl = true` under `[connection]`, or `SSL_CERTFILE` is set. The
-section `[ssl]` has `certfile`, which must have signed the servers' certificates, `validate`, and
-`usercert` and `userkey` for servers that ask for a certificate. As with `cqlsh`, the names in
-certificates are not compared with the servers' addresses.
+A password that is stored next to a different username is never sent.
+
+TLS is on if cqlshrc has `ssl = true` under `[connection]`, or if `SSL_CERTFILE` is set. That
+variable overrides the trusted certificates, which are otherwise `certfile` under `[ssl]` and the
+`[certfiles]` entries of the URL's hosts. `[ssl]` also has `validate`, and `usercert` and `userkey`
+for client authentication. As with `cqlsh`, host names in certificates are not verified.
 """
 
 from __future__ import annotations
@@ -17,38 +20,51 @@ from __future__ import annotations
 import os
 import ssl
 import stat
-from configparser import ConfigParser
+from configparser import ConfigParser, SectionProxy
 from configparser import Error as ConfigParserError
 from pathlib import Path
+from shlex import quote
 
-from kvctl.experiments.check.targets.store_url import StoreUrl
+from kvctl.experiments.check.targets.store_url import StoreUrl, split_server
 from kvctl_node.errors import InvalidRequestError
 
-SECTIONS = ("PlainTextAuthProvider", "plain_text_auth")
-"""Of the file with the password; the second is the older name."""
+CREDENTIALS_SECTIONS = ("PlainTextAuthProvider", "plain_text_auth")
+CQLSHRC_SECTIONS = ("authentication", "auth_provider")
 
 
 def login(url: StoreUrl) -> tuple[str, str] | None:
-    """User and password; None if there is no user. Raises `InvalidRequestError`."""
-    path = Path.home() / ".cassandra" / "credentials"
+    """Return the username and password, or None without a username.
+
+    Raise `InvalidRequestError` if a file is malformed or other users can read the credentials file.
+    """
     user = url.user or os.environ.get("CASSANDRA_USERNAME", "")
     if user and url.password:
         return user, url.password
-    kept = _read(path)
-    for section in filter(kept.has_section, SECTIONS):
-        if path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
-            raise InvalidRequestError(
-                f"{path} is accessible to other users", hint=f"run `chmod 600 {path}`"
-            )
-        if user in ("", kept.get(section, "username", fallback="")):
-            user = user or kept.get(section, "username", fallback="")
-            return user, url.password or kept.get(section, "password", fallback="")
-    return (user, url.password) if user else None
+    stored = [(one.get("username", ""), one.get("password", "")) for one in _login_sections()]
+    user = user or next((name for name, _ in stored if name), "")
+    if not user:
+        return None
+    passwords = (password for name, password in stored if password and name in ("", user))
+    return user, url.password or next(passwords, "")
 
 
-def tls() -> ssl.SSLContext | None:
-    """What connections are encrypted with; None if they are not. Raises `InvalidRequestError`."""
-    path = Path.home() / ".cassandra" / "cqlshrc"
+def _login_sections() -> list[SectionProxy]:
+    """Return the sections that can hold a username or password, in order of precedence."""
+    cqlshrc = _read(_cqlshrc_path())
+    default = _cqlshrc_path().with_name("credentials")
+    path = _expanded(cqlshrc.get("authentication", "credentials", fallback=str(default)))
+    credentials = _read(path)
+    sections = [credentials[name] for name in CREDENTIALS_SECTIONS if name in credentials]
+    if sections and path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
+        raise InvalidRequestError(
+            f"{path} is accessible to other users", hint=f"run `chmod 600 {quote(str(path))}`"
+        )
+    return sections + [cqlshrc[name] for name in CQLSHRC_SECTIONS if name in cqlshrc]
+
+
+def tls(url: StoreUrl) -> ssl.SSLContext | None:
+    """Return the TLS context, or None if TLS is off. Raise `InvalidRequestError`."""
+    path = _cqlshrc_path()
     kept = _read(path)
     authority = os.environ.get("SSL_CERTFILE", "")
     try:
@@ -57,26 +73,42 @@ def tls() -> ssl.SSLContext | None:
         validates = kept.getboolean("ssl", "validate", fallback=True)
     except ValueError as error:
         raise InvalidRequestError(f"{path} is malformed: {error}") from error
-    authority = authority or kept.get("ssl", "certfile", fallback="")
+    trusted = [authority] if authority else _certfiles(kept, url)
     validates = os.environ.get("SSL_VALIDATE", str(validates)).lower() != "false"
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED if validates else ssl.CERT_NONE
-    if validates and not authority:
+    if validates and not trusted:
         raise InvalidRequestError(
             "TLS requires a CA certificate to verify the servers",
             hint=f"set certfile in the [ssl] section of {path}, or set SSL_CERTFILE",
         )
     certificate = kept.get("ssl", "usercert", fallback="")
     try:
-        if authority:
-            context.load_verify_locations(Path(authority).expanduser())
+        for certfile in trusted:
+            context.load_verify_locations(_expanded(certfile))
         if certificate:
             key = kept.get("ssl", "userkey", fallback="") or certificate
-            context.load_cert_chain(Path(certificate).expanduser(), Path(key).expanduser())
+            context.load_cert_chain(_expanded(certificate), _expanded(key))
     except OSError as error:  # SSLError is one, too
         raise InvalidRequestError(f"cannot load a TLS certificate: {error}") from error
     return context
+
+
+def _certfiles(cqlshrc: ConfigParser, url: StoreUrl) -> list[str]:
+    """Return the certificate files that cqlshrc trusts for the hosts of `url`."""
+    options = [("certfiles", split_server(server)[0]) for server in url.servers]
+    options.append(("ssl", "certfile"))
+    return [path for section, name in options if (path := cqlshrc.get(section, name, fallback=""))]
+
+
+def _cqlshrc_path() -> Path:
+    return Path.home() / ".cassandra" / "cqlshrc"
+
+
+def _expanded(path: str) -> Path:
+    """Expand `~`. Unlike `Path.expanduser`, leave an unknown `~user` as it is."""
+    return Path(os.path.expanduser(path))  # noqa: PTH111
 
 
 def _read(path: Path) -> ConfigParser:

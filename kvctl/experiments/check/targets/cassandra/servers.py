@@ -1,13 +1,9 @@
-"""The servers of Cassandra as a target: their levels, their table, their faults.
+"""The servers of Cassandra as a target: their consistency levels and their faults.
 
 R, W and `--level` become consistency levels: ONE, TWO, THREE, QUORUM and ALL, and for data centers
 LOCAL_QUORUM and EACH_QUORUM
 (https://cassandra.apache.org/doc/latest/cassandra/architecture/dynamo.html). Unless asked for
 anything else, reads and writes use QUORUM, so that they meet.
-
-In the table, key and value are blobs, so bytes stay bytes. The keyspace keeps three copies in each
-data center, or as many as there are servers. What is there already is used as it is: its owner may
-have chosen other copies, or more columns.
 """
 
 from __future__ import annotations
@@ -20,12 +16,16 @@ from typing import Any, NamedTuple
 
 from cassandra import ConsistencyLevel
 from cassandra.cluster import Session
-from cassandra.metadata import Metadata
 from cassandra.query import SimpleStatement
 
 from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.experiments.check.run.fault_schedule import FaultKind, PlannedFault
+from kvctl.experiments.check.targets.cassandra import schema
 from kvctl.experiments.check.targets.cassandra.connection import answer_of, carry_out, connected
+from kvctl.experiments.check.targets.cassandra.replicas import (
+    UnknownTraceFormatError,
+    replicas_differ,
+)
 from kvctl.experiments.check.targets.cassandra.store import (
     CassandraStore,
     MachineClock,
@@ -33,16 +33,14 @@ from kvctl.experiments.check.targets.cassandra.store import (
     prepared,
 )
 from kvctl.experiments.check.targets.local_servers import LocalServers
-from kvctl.experiments.check.targets.store import Store
+from kvctl.experiments.check.targets.store import Store, bytes_of
 from kvctl.experiments.check.targets.store_url import StoreUrl
 from kvctl.experiments.check.targets.target import IF_QUORUMS_MEET, IN_THE_END, Asked, Course
 from kvctl.output.text.durations import parse_duration
 from kvctl_node.config import QuorumConfig
-from kvctl_node.config.data_centers import majority, usual_replicas
+from kvctl_node.config.data_centers import majority
 from kvctl_node.errors import InvalidRequestError, StoreError
 
-USUAL_KEYSPACE = "kvctl"
-TABLE = "records"
 AT_LEVEL = {"local": "LOCAL_QUORUM", "quorum": "QUORUM", "each": "EACH_QUORUM"}
 HINT_SETTINGS = {"write_request_timeout": "2s", "hints_flush_period": "10s"}
 """How long it takes until a hint is written down, by the server's settings; and the usual times."""
@@ -59,14 +57,14 @@ class CassandraServers(LocalServers):
         """Raises `UnavailableError`, or `InvalidRequestError` if it cannot do what is asked."""
         self.session: Session = connected(url, asked)
         self._metadata = self.session.cluster.metadata
-        self._keyspace = url.database or USUAL_KEYSPACE
-        self._table = f"{self._keyspace}.{TABLE}"
-        copies = copies_of(self._metadata, self._keyspace)
         try:
+            self._keyspace = schema.resolve_keyspace(self._metadata, url.database)
+            copies = schema.replication_factor(self._metadata, self._keyspace)
             self._levels = levels_for(asked, copies)
         except StoreError:
             self.close()
             raise
+        self._table = schema.table_name(self._keyspace)
         self._hosts = {str(host.endpoint): host for host in self._metadata.all_hosts()}
         self.nodes = tuple(sorted(self._hosts))
         self.readers = self.nodes
@@ -74,17 +72,24 @@ class CassandraServers(LocalServers):
         self.promised = promises_of(self.quorum)
         self._opened = 0
         self._clocks = {node: MachineClock() for node in self.nodes}
+        self._greatest_skew_us = 0
 
     def open_store(self) -> Store:
         self._opened += 1
         clock = self._clocks[self.nodes[self._opened % len(self.nodes)]]
         return CassandraStore(self.session, self._statements, self._hosts, clock)
 
+    def open_cleanup_store(self) -> Store:
+        """Return a store whose deletes also supersede the writes of a clock that ran ahead."""
+        clock = MachineClock()
+        clock.ahead_us = self._greatest_skew_us
+        return CassandraStore(self.session, self._statements, self._hosts, clock)
+
     def close(self) -> None:
         self.session.cluster.shutdown()
 
     def missing_definition(self) -> Sequence[str]:
-        return missing_definition(self._metadata, self._keyspace)
+        return schema.missing_definition(self._metadata, self._keyspace)
 
     def define(self) -> None:
         carry_out(self.session, self.missing_definition())
@@ -109,6 +114,7 @@ class CassandraServers(LocalServers):
         [machine] = fault.nodes
         clock = self._clocks[machine]
         clock.ahead_us, clock.wrong_times = fault.offset_ms * 1000, 0
+        self._greatest_skew_us = max(self._greatest_skew_us, clock.ahead_us)
         yield 0
         clock.ahead_us = 0
         yield clock.wrong_times
@@ -119,6 +125,17 @@ class CassandraServers(LocalServers):
         for name, usual in HINT_SETTINGS.items():
             time.sleep(parse_duration(known.get(name, usual), option=name))
         super().settle(timeout_s)
+
+    def divergent_keys(self, keys: Sequence[str]) -> Sequence[str]:
+        if self.quorum.n == 1:
+            return ()
+        try:
+            return [
+                key for key in keys if replicas_differ(self.session, self._table, bytes_of(key))
+            ]
+        except UnknownTraceFormatError:
+            self.promised -= {Guarantee.CONVERGENCE}  # no run could ever confirm it
+            raise
 
     def missing(self) -> str:
         """Settled: every server reaches all others, and no hint waits."""
@@ -196,39 +213,3 @@ def _waits_for(option: str, count: int, copies: int) -> str:
         f"no Cassandra consistency level corresponds to {count} of {copies} replicas",
         hint=f"use {option} {nearest} for the nearest level, {names[nearest]}",
     )
-
-
-def missing_definition(metadata: Metadata, keyspace: str) -> list[str]:
-    """The statements that make what is missing; raises `InvalidRequestError` on another table."""
-    statements = []
-    there = metadata.keyspaces.get(keyspace)
-    if there is None:
-        centers = usual_replicas([host.datacenter for host in metadata.all_hosts()])
-        copies = "".join(f", '{name}': {n}" for name, n in sorted(centers.items()))
-        statements.append(
-            f"CREATE KEYSPACE IF NOT EXISTS {keyspace} "
-            f"WITH replication = {{'class': 'NetworkTopologyStrategy'{copies}}}"
-        )
-    table = there and there.tables.get(TABLE)
-    if table is None:
-        statements.append(
-            f"CREATE TABLE IF NOT EXISTS {keyspace}.{TABLE} (key blob PRIMARY KEY, value blob)"
-        )
-    elif [column.name for column in table.primary_key] != ["key"] or {
-        table.columns[name].cql_type for name in ("key", "value") if name in table.columns
-    } != {"blob"}:
-        raise InvalidRequestError(
-            f"table {keyspace}.{TABLE} already exists with an incompatible schema",
-            hint="choose another keyspace with cassandra://HOST/KEYSPACE",
-        )
-    return statements
-
-
-def copies_of(metadata: Metadata, keyspace: str) -> int:
-    """How many replicas a key has, in all data centers."""
-    there = metadata.keyspaces.get(keyspace)
-    if there is None:
-        return sum(usual_replicas([host.datacenter for host in metadata.all_hosts()]).values())
-    strategy = there.replication_strategy
-    by_center = getattr(strategy, "dc_replication_factors", None)
-    return sum(by_center.values()) if by_center else int(strategy.replication_factor)

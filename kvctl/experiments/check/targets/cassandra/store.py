@@ -11,6 +11,7 @@ Keys lie in the order of their hashes. So a prefix is looked for among all of th
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from threading import Lock
 from typing import Any, NamedTuple
 
 from cassandra import ConsistencyLevel
@@ -19,14 +20,14 @@ from cassandra.pool import Host
 from cassandra.query import PreparedStatement
 from cassandra.timestamps import MonotonicTimestampGenerator
 
-from kvctl.experiments.check.targets.cassandra.connection import answer_of, failure_of
+from kvctl.experiments.check.targets.cassandra.connection import (
+    DRIVER_ERRORS,
+    answer_of,
+    failure_of,
+)
+from kvctl.experiments.check.targets.cassandra.paging import scan
 from kvctl.experiments.check.targets.store import Reading, Record, Request, Store, bytes_of
 from kvctl_node.errors import StoreError
-
-PAGE_TIMEOUT_S = 60.0
-PAGE_BYTES = 4 * 1024 * 1024
-"""Pages are counted in rows, so their number follows from the size of the last ones."""
-PAGE_ROWS, PAGE_ROWS_MAX = 32, 5000
 
 
 class Statements(NamedTuple):
@@ -40,10 +41,14 @@ class Statements(NamedTuple):
 
 
 def prepared(session: Session, table: str, read: str, write: str) -> Statements:
-    """The statements for a table, at the levels of consistency."""
+    """Prepare the statements for a table at the given consistency levels. Raise `StoreError`."""
 
     def prepare(question: str, level: str) -> PreparedStatement:
-        statement = session.prepare(question)
+        try:
+            statement = session.prepare(question)
+        except DRIVER_ERRORS as error:
+            raise failure_of(error, None, writes=False) from error
+        statement.is_idempotent = True
         statement.consistency_level = ConsistencyLevel.name_to_value[level]
         return statement
 
@@ -95,9 +100,16 @@ class CassandraStore(Store):
 
     def begin(self, request: Request, on_answer: Callable[[Reading | StoreError], None]) -> None:
         future = self._send(request)
+        answered = Lock()
+
+        def answer_once(answer: Reading | StoreError) -> None:
+            # The driver runs a callback for the response to each speculative execution.
+            if answered.acquire(blocking=False):
+                on_answer(answer)
+
         future.add_callbacks(
-            lambda rows: on_answer(_reading(rows)),
-            lambda error: on_answer(failure_of(error, future, writes=not request.reads)),
+            lambda rows: answer_once(_reading(rows)),
+            lambda error: answer_once(failure_of(error, future, writes=not request.reads)),
         )
 
     def records(self, prefix: str) -> Iterator[Record]:
@@ -129,20 +141,8 @@ class CassandraStore(Store):
         return self._session.execute_async(self._statements.write, written)
 
     def _rows(self, statement: PreparedStatement, prefix: str) -> Iterator[tuple[Any, ...]]:
-        wanted, rows, place = bytes_of(prefix), PAGE_ROWS, None
-        while True:
-            bound = statement.bind(())
-            bound.fetch_size = rows
-            future = self._session.execute_async(bound, timeout=PAGE_TIMEOUT_S, paging_state=place)
-            found = answer_of(future, writes=False)
-            page = found.current_rows
-            yield from (row for row in page if row[0].startswith(wanted))
-            place = found.paging_state
-            if place is None:
-                return
-            size = sum(len(part) for row in page for part in row if isinstance(part, bytes))
-            if size:
-                rows = max(1, min(PAGE_ROWS_MAX, PAGE_BYTES * len(page) // size))
+        wanted = bytes_of(prefix)
+        return (row for row in scan(self._session, statement) if row[0].startswith(wanted))
 
 
 def _reading(rows: Iterable[tuple[bytes | None]] | None) -> Reading:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import ssl
+import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from types import SimpleNamespace
@@ -12,15 +14,29 @@ import pytest
 
 pytest.importorskip("cassandra", reason="the driver of Cassandra is not installed")
 
-from cassandra import InvalidRequest, OperationTimedOut, Unauthorized, Unavailable, WriteTimeout
+from cassandra import (
+    ConsistencyLevel,
+    InvalidRequest,
+    OperationTimedOut,
+    Unauthorized,
+    Unavailable,
+    WriteTimeout,
+)
 from cassandra.cluster import NoHostAvailable
 from cassandra.connection import ConnectionShutdown
 from cassandra.protocol import OverloadedErrorMessage
 
 from kvctl.experiments.check.guarantees import Guarantee
+from kvctl.experiments.check.targets.cassandra import connection
 from kvctl.experiments.check.targets.cassandra.connection import any_replica, failure_of
 from kvctl.experiments.check.targets.cassandra.login import login, tls
+from kvctl.experiments.check.targets.cassandra.replicas import (
+    UnknownTraceFormatError,
+    replicas_differ,
+)
 from kvctl.experiments.check.targets.cassandra.servers import levels_for, promises_of
+from kvctl.experiments.check.targets.cassandra.store import CassandraStore, MachineClock, prepared
+from kvctl.experiments.check.targets.store import Reading, Request
 from kvctl.experiments.check.targets.store_url import parse_url
 from kvctl.experiments.check.targets.target import Asked
 from kvctl_node.config import QuorumConfig
@@ -76,6 +92,90 @@ def test_every_replica_of_a_key_is_asked_so_that_an_old_one_shows() -> None:
     assert asked == set(replicas)
 
 
+def test_concurrent_query_plans_each_visit_every_replica_before_other_nodes() -> None:
+    *replicas, other = hosts = [Mock(name=name, datacenter="dc1") for name in "abcd"]
+    policy = any_replica("dc1")
+    policy.populate(Mock(metadata=Mock(get_replicas=lambda keyspace, key: replicas)), hosts)
+    request = SimpleNamespace(keyspace="kvctl", routing_key=b"k")
+    plans = [policy.make_query_plan(query=request) for _ in range(100)]
+    first_hosts = [next(plan) for plan in plans]
+    for first, (second, third, last) in zip(first_hosts, plans, strict=True):
+        assert ({first, second, third}, last) == (set(replicas), other)
+
+
+@pytest.mark.usefixtures("home")
+@pytest.mark.parametrize("timeout_s", [None, 0.3])
+def test_requests_reach_two_more_nodes_before_the_client_timeout(
+    timeout_s: float | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = Mock()
+    monkeypatch.setattr(connection, "Cluster", cluster)
+    connection.connected(URL, Asked(timeout_s=timeout_s))
+    [profile] = cluster.call_args.kwargs["execution_profiles"].values()
+    plan = profile.speculative_execution_policy.new_plan("kvctl", None)
+    delays = [plan.next_execution(None) for _ in range(2)]
+    assert min(delays) > 0
+    assert sum(delays) < profile.request_timeout
+    session = Mock(prepare=lambda text: SimpleNamespace())
+    statements = prepared(session, "kvctl.records", "QUORUM", "QUORUM")
+    assert all(statement.is_idempotent for statement in statements)
+
+
+def test_a_request_with_several_responses_is_answered_once() -> None:
+    session, answers = Mock(), Mock()
+    CassandraStore(session, Mock(), {}, MachineClock()).begin(Request("k", b"v"), answers)
+    on_result, on_error = session.execute_async.return_value.add_callbacks.call_args.args
+    on_result(None)
+    on_result(None)
+    on_error(OperationTimedOut())
+    answers.assert_called_once_with(Reading(()))
+
+
+def test_a_driver_without_an_event_loop_is_reported_with_a_remedy() -> None:
+    program = (
+        "import sys; sys.modules['asyncore'] = sys.modules['cassandra.io.libevwrapper'] = None\n"
+        "from kvctl.experiments.check.targets.url import target_at\n"
+        "from kvctl_node.errors import InvalidRequestError\n"
+        "try: target_at('cassandra://unused.invalid')\n"
+        "except InvalidRequestError as error: print(error.hint)"
+    )
+    done = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=False
+    )
+    assert "pip install pyasyncore" in done.stdout, done.stderr
+
+
+# ------------------------------------------------------------ replica comparison
+
+
+def session_with_trace(*events: str) -> Mock:
+    session = Mock()
+    trace = session.execute_async.return_value.get_query_trace.return_value
+    trace.events = [SimpleNamespace(description=event) for event in events]
+    return session
+
+
+@pytest.mark.parametrize(
+    ("events", "differ"),
+    [
+        (["reading digest from /127.0.0.2:7000"], False),
+        (["reading data from /127.0.0.2:7000"], False),
+        (["reading digest from /127.0.0.2:7000", "Digest mismatch: Mismatch for key k"], True),
+    ],
+)
+def test_replicas_are_compared_by_the_trace_of_a_read_at_all(
+    events: list[str], *, differ: bool
+) -> None:
+    session = session_with_trace(*events)
+    assert replicas_differ(session, "kvctl.records", b"k") is differ
+    assert session.execute_async.call_args.args[0].consistency_level == ConsistencyLevel.ALL
+
+
+def test_an_unfamiliar_trace_is_not_evidence_that_replicas_agree() -> None:
+    with pytest.raises(UnknownTraceFormatError):
+        replicas_differ(session_with_trace("Parsing a statement"), "kvctl.records", b"k")
+
+
 # ------------------------------------------------------------ failures
 
 A, B = "one server", "another"
@@ -123,6 +223,9 @@ def test_a_failed_read_is_never_in_doubt_and_told_in_a_sentence(
 # ------------------------------------------------------------ login
 
 
+URL = parse_url("cassandra://a")
+
+
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The directory where `cqlsh` has its files."""
@@ -166,14 +269,23 @@ def test_a_file_that_others_read_or_that_is_malformed_is_refused_without_its_sec
 
 
 def test_tls_is_set_where_cqlsh_has_it(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert tls() is None
+    assert tls(URL) is None
     keep(home / "cqlshrc", "[connection]\nssl = true\n")
     with pytest.raises(InvalidRequestError, match="requires a CA certificate"):
-        tls()
+        tls(URL)
     keep(home / "cqlshrc", "[connection]\nssl = true\n[ssl]\nvalidate = false\n")
-    context = tls()
+    context = tls(URL)
     assert context is not None
     assert context.verify_mode is ssl.CERT_NONE
     monkeypatch.setenv("SSL_CERTFILE", str(home / "missing.pem"))
     with pytest.raises(InvalidRequestError, match="cannot load a TLS certificate"):
-        tls()
+        tls(URL)
+
+
+def test_cqlshrc_supplies_the_login_unless_a_credentials_file_does(home: Path) -> None:
+    keep(home / "cqlshrc", "[authentication]\nusername = fred\npassword = 50%x\n")
+    assert login(URL) == ("fred", "50%x")
+    assert login(parse_url("cassandra://eve@a")) == ("eve", "")
+    keep(home / "cqlshrc", "[authentication]\nusername = fred\ncredentials = ~/.cassandra/other\n")
+    keep(home / "other", "[PlainTextAuthProvider]\nusername = ann\npassword = pw\n")
+    assert login(URL) == ("ann", "pw")

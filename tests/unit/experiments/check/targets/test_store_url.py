@@ -9,7 +9,12 @@ import pytest
 
 from kvctl.experiments.check.run.directory import RunDirectory
 from kvctl.experiments.check.run.plan import Plan
-from kvctl.experiments.check.targets.store_url import StoreUrl, parse_url, without_password
+from kvctl.experiments.check.targets.store_url import (
+    StoreUrl,
+    parse_url,
+    split_server,
+    without_password,
+)
 from kvctl_node.errors import InvalidRequestError
 
 HERE = ("127.0.0.1:1",)
@@ -33,6 +38,8 @@ HERE = ("127.0.0.1:1",)
             "etcd://root@a:1,b:2",
         ),
         ("cassandra://a", StoreUrl("cassandra", ("a:9042",)), "cassandra://a"),
+        ("cassandra://[::1]", StoreUrl("cassandra", ("[::1]:9042",)), "cassandra://[::1]"),
+        ("redis://:pw@[::1]:1", StoreUrl("redis", ("[::1]:1",), "", "pw"), "redis://[::1]:1"),
         (
             "cassandra://fred@a,b:1,c:2/ks_1",
             StoreUrl("cassandra", ("a:2", "b:1", "c:2"), "fred", database="ks_1"),
@@ -64,11 +71,19 @@ def test_a_password_on_a_command_line_is_refused_where_it_need_not_be() -> None:
 REFUSED = "redis redis:// etcd://a redis://u:secret@a:x redis://u:secret@ no://:secret@a:1"
 
 
-@pytest.mark.parametrize("text", ["", *REFUSED.split()])
+@pytest.mark.parametrize(
+    "text", ["", "cassandra://::1", "cassandra://[a]", "cassandra://a/café", *REFUSED.split()]
+)
 def test_a_refused_url_is_told_without_its_password(text: str) -> None:
     with pytest.raises(InvalidRequestError, match="invalid store URL") as caught:
         parse_url(text)
     assert "secret" not in caught.value.message
+
+
+def test_an_ipv6_address_loses_its_brackets_for_connecting_and_is_quoted_for_the_shell() -> None:
+    assert split_server("[::1]:9042") == ("::1", 9042)
+    plan = Plan(workload="set", seed=1, target="cassandra://[::1]")
+    assert "--target 'cassandra://[::1]' " in plan.command
 
 
 def test_a_plan_is_kept_without_the_password(tmp_path: Path) -> None:
