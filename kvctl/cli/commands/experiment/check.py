@@ -209,6 +209,7 @@ def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCod
                 out=out,
                 on_moment=on_moment,
                 is_load_over=interrupt.ends_load,
+                on_warning=run.out.warn,
             )
         # The verdict first: neither a full disk nor an interrupt can take it away then.
         code = tell_verdict(run, checked.verdict, plan.demand)
