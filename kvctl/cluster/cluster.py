@@ -205,6 +205,7 @@ class Cluster:
             self.start_all()
         elif self._first_quorum is not None and not self.directory.exists():
             self.up()
+        self.resume()  # a node that is healed while paused keeps its faults for up to a second
         self.heal()
         quorum = self._first_quorum or self.config.quorum
         if self.config.quorum != quorum:

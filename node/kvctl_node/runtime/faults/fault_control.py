@@ -7,8 +7,9 @@
     wall clock ──expires_ms──▶ lifted
 
 `faults.json` in the node's directory always has the faults in force. The node writes it before it
-answers a command, reads it at the start, and checks it once a second. So faults survive `kill -9`,
-faults of a stopped or paused node can be changed as well, and deleting the file lifts all faults.
+answers a command, reads it at the start, and checks it once a second and before each command. So
+faults survive `kill -9`, faults of a stopped or paused node can be changed as well, and deleting
+the file lifts all faults.
 
 A damaged file is renamed with a warning, and the node serves without faults.
 """
@@ -75,6 +76,7 @@ class FaultControl:
 
         Raises `InvalidRequestError`, or `StorageError` if it cannot be kept.
         """
+        self._reload_if_changed()
         wanted.validate()
         fault = wanted.at(self._node)
         if not fault.links:
@@ -97,6 +99,7 @@ class FaultControl:
 
         Raises `StorageError` if they would be back after a restart.
         """
+        self._reload_if_changed()
         left = [one for one in self._faults.reports() if arguments.id not in ("", one.id)]
         lifted = self._put_in_force(left, "command")
         self._save(
@@ -106,6 +109,7 @@ class FaultControl:
 
     def on_list_command(self, arguments: NoArguments, now: Instant) -> FaultsAnswer:
         """Every fault in force and its hits at this node."""
+        self._reload_if_changed()
         return FaultsAnswer(tuple(self._faults.reports()))
 
     # ------------------------------------------------------------ time
@@ -114,8 +118,7 @@ class FaultControl:
         """Follow the file, and lift what has expired."""
         if now.monotonic_s >= self._look_s:
             self._look_s = now.monotonic_s + LOOK_INTERVAL_S
-            if _stamp_of(self._path) != self._stamp:
-                self.load()
+            self._reload_if_changed()
         if self._next_expiry_ms() <= now.wall_ms:
             left = [one for one in self._faults.reports() if _expiry_ms(one) > now.wall_ms]
             self._put_in_force(left, "expired")
@@ -137,6 +140,11 @@ class FaultControl:
         wanted = [fault.at(self._node) for fault in self._read()]
         in_force = [fault for fault in wanted if fault.links][:FAULTS_MAX]
         self._put_in_force(self._counted(in_force), "file")
+
+    def _reload_if_changed(self) -> None:
+        """Apply changes made to the file during a pause, so that a save cannot overwrite them."""
+        if _stamp_of(self._path) != self._stamp:
+            self.load()
 
     def _read(self) -> tuple[LinkFault, ...]:
         try:

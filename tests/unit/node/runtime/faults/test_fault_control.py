@@ -14,7 +14,7 @@ from kvctl_node.config.node_directory import FAULTS_FILE
 from kvctl_node.errors import InvalidRequestError, StorageError
 from kvctl_node.ports import Instant
 from kvctl_node.ports.admin_commands import AdminCommands
-from kvctl_node.protocol.admin_messages import LiftRequest
+from kvctl_node.protocol.admin_messages import LiftRequest, NoArguments
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin
 from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault, decode_faults, encode_faults
 from kvctl_node.runtime.faults.fault_control import LOOK_INTERVAL_S, FaultControl
@@ -151,8 +151,7 @@ def test_if_the_file_cannot_be_written_no_fault_is_set_but_one_can_be_lifted(
     rig = Rig(home)
     rig.set(CUT)
     rig.set(SLOW)
-    rig.path.unlink()
-    home.rmdir()
+    (home / f".{FAULTS_FILE}.node").mkdir()  # blocks the temporary file that a save writes
     with pytest.raises(StorageError, match="cannot write"):
         rig.set({**CUT, "id": "f3"})
     assert rig.ids == ["f1", "f2"]
@@ -183,3 +182,20 @@ def test_the_commands_answer_plain_data(tmp_path: Path) -> None:
         assert (document["id"], document["drop"]) == ("f1", True)
         assert list(map(list, document["links"])) == [["n1", "n2"]]
     assert admin.run(ClientAdmin(2, "faults", {}), rig.at(0)) == AdminDone(2, {"faults": ()})
+
+
+@pytest.mark.parametrize("command", ["list", "set", "lift"])
+def test_a_command_sees_a_heal_that_was_written_during_a_pause(
+    tmp_path: Path, command: str
+) -> None:
+    rig = Rig(tmp_path)
+    rig.set(CUT)
+    rig.set(SLOW)
+    write(rig.path, SLOW)  # the node resumes, and the command arrives before the next poll
+    if command == "list":
+        rig.control.on_list_command(NoArguments(), rig.at(0))
+    elif command == "set":
+        rig.set(SLOW)
+    else:
+        rig.control.on_lift_command(LiftRequest("f3"), rig.at(0))
+    assert rig.ids == rig.kept == ["f2"]

@@ -1,0 +1,21 @@
+"""`Cluster.reset` returns only when the cluster is healthy again."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.faults.injection import Healed
+
+
+def test_reset_heals_the_links_of_a_paused_node_before_it_returns(
+    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    results: list[Healed] = []
+    heal = two_nodes.heal
+    monkeypatch.setattr(two_nodes, "heal", lambda: results.append(heal()))
+    two_nodes.partition("n1", "n2")
+    two_nodes.pause("n2")
+    two_nodes.reset()
+    assert results[-1].later == (), "every node must have confirmed the heal"
+    assert not two_nodes.faults()
