@@ -85,7 +85,7 @@ def _for_typer(one: Parameter) -> Any:
         shown = typer.Argument(metavar=str(one), hidden=True)
         return Annotated[list[str] if one.takes_many else str, shown]
     about, default = one.about, one.default
-    if default and one.kind is not bool:
+    if default and default is not Place.empty and one.kind is not bool:
         about += f" Default: {format_duration(default) if one.kind is Seconds else default}."
     if one.kind is bool:
         return Annotated[bool, typer.Option(*one.flags, help=about)]

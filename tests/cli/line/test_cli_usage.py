@@ -27,6 +27,7 @@ def test_every_command_explains_itself_and_each_of_its_options(kvctl: Command) -
     for command in found:
         outcome = kvctl(*command.path.split(), "--help")
         assert outcome.code == 0 and f"Usage: kvctl {command.path}" in outcome.text
+        assert "<class" not in outcome.text, "a required option has no default to show"
         assert [one.name for one in command.parameters if not one.about] == []
         for one in set(command.parameters) - set(fields_of(GlobalOptions)):
             assert not one.flags or ", ".join(one.flags) in outcome.text
