@@ -30,7 +30,7 @@ The way of one `up` (`lifecycle/bring_up`):
 The other folders: `members` adds and removes servers, `autoscale` does so as the load asks,
 `faults` breaks the network between them, and `replicas` brings the copies of keys together.
 `observe` reports facts, `gateway` lets clients of Redis in. `node_names` knows that `@b` means all
-nodes of a data center.
+nodes of a data center. `environment` builds the variables that point a program at a cluster.
 
 Importing this package loads none of them: `kvctl.cluster_directory` is all that a quick `kvctl get`
 needs.

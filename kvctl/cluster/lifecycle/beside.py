@@ -6,7 +6,6 @@ They stop with the cluster. Killed, they stay dead until `kvctl up`, as a node d
 
 from __future__ import annotations
 
-import socket
 import time
 from pathlib import Path
 from typing import Final
@@ -24,7 +23,7 @@ from kvctl.cluster.gateway.settings import (
 )
 from kvctl.cluster.observe.ask_nodes import looks
 from kvctl.cluster.processes.node_processes import ProcessIdentity, end_processes, find_deferred
-from kvctl.cluster.processes.ports import check_port
+from kvctl.cluster.processes.ports import check_port, is_listening
 from kvctl.cluster.processes.spawn import spawn_deferred, start_autoscaling
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import NodeStartError, WaitTimeoutError
@@ -90,11 +89,19 @@ def find_gateway(directory: Path) -> list[ProcessIdentity]:
     return find_deferred(directory, "--gateway")
 
 
+def is_serving(directory: ClusterDirectory, settings: GatewaySettings) -> bool:
+    """Return True if this cluster's gateway process holds the configured port.
+
+    A successful connection would prove nothing, because another server may be using the port.
+    """
+    return any(is_listening(process.pid, settings.port) for process in find_gateway(directory.path))
+
+
 def gateway_document(directory: ClusterDirectory) -> GatewayDocument:
-    """Where the gateway is, and whether it runs."""
+    """Describe the gateway, which counts as running only if it listens on the configured port."""
     settings, processes = read_settings(directory), find_gateway(directory.path)
     return GatewayDocument(
-        running=bool(processes),
+        running=settings is not None and is_serving(directory, settings),
         port=settings.port if settings else None,
         password=bool(settings and settings.password_file),
         pid=processes[0].pid if processes else None,
@@ -107,7 +114,9 @@ def set_gateway(held: HeldState, settings: GatewaySettings | None) -> None:
     Raises `ConfigError`, `PortTakenError`, `NodeStartError`.
     """
     running = find_gateway(held.directory.path)
-    now = read_settings(held.directory) if running else None
+    now = read_settings(held.directory)
+    if now is not None and not is_serving(held.directory, now):
+        now = None
     if settings is not None and settings == now:
         return
     if settings is not None:  # raises before anything is changed
@@ -125,15 +134,10 @@ def _start(held: HeldState, settings: GatewaySettings) -> None:
     directory = held.directory
     spawn_deferred(directory, "gateway", "--gateway", "redis")
     for _ in looks(_START_S, every_s=_LOOK_S):
-        if _listens(settings.port):
+        if is_serving(directory, settings):
             return
         if not find_gateway(directory.path):
             said = (directory.path / LOG_FILE).read_text(errors="replace").splitlines()
             reason = said[-1] if said else "the process exited immediately"
             raise NodeStartError(f"the Redis gateway failed to start: {reason}")
     raise WaitTimeoutError(f"the Redis gateway did not accept connections within {_START_S:.0f} s")
-
-
-def _listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex((HOST, port)) == 0

@@ -38,6 +38,15 @@ def is_free(host: str, port: int) -> bool:
     return True
 
 
+def is_listening(pid: int, port: int) -> bool:
+    """Return True if the process is known to have a listening socket on the port."""
+    try:
+        sockets = psutil.Process(pid).net_connections(kind="tcp")
+    except psutil.Error:
+        return False  # the process has exited, or belongs to another user
+    return any(one.status == psutil.CONN_LISTEN and one.laddr.port == port for one in sockets)
+
+
 def choose_ports(
     nodes: tuple[NodeSpec, ...], *, reserved: Iterable[int] = (), rng: random.Random | None = None
 ) -> tuple[NodeSpec, ...]:

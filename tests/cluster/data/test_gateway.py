@@ -15,10 +15,10 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.gateway.settings import GatewaySettings
+from kvctl.cluster.gateway.settings import GatewaySettings, read_settings, write_settings
 from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle.beside import find_gateway
-from kvctl.errors import PortTakenError
+from kvctl.errors import NodeStartError, PortTakenError
 from kvctl_node.runtime.open_files import allow_connections
 from tests.ports import free_ports
 
@@ -126,6 +126,23 @@ def test_a_port_that_is_taken_is_named_and_the_gateway_stays_where_it_was(
         with pytest.raises(PortTakenError, match=str(taken)):
             two_nodes.set_gateway(GatewaySettings(port=taken))
     assert redis.Redis(port=port, password=PASSWORD).ping()
+
+
+def test_another_server_on_the_port_is_not_mistaken_for_the_gateway(
+    two_nodes: Cluster, port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    original = read_settings(two_nodes.directory)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        taken = GatewaySettings(port=listener.getsockname()[1])
+        try:
+            write_settings(two_nodes.directory, taken)
+            assert not two_nodes.gateway().running
+            # Simulate a server that takes the port between the check and the gateway's bind.
+            monkeypatch.setattr("kvctl.cluster.lifecycle.beside.check_port", lambda *_: None)
+            with pytest.raises(NodeStartError, match="cannot listen on port"):
+                two_nodes.set_gateway(taken)
+        finally:
+            two_nodes.set_gateway(original)
 
 
 def test_a_gateway_that_died_is_missed_by_doctor_and_brought_back_by_up(

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import os
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.gateway.settings import GatewaySettings, write_settings
+from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.gateway.settings import SETTINGS_FILE, GatewaySettings, write_settings
 from kvctl.cluster_directory import ClusterDirectory
+from kvctl_node.runtime.security import create_keys
 from tests.cli.cli_run import Command
+from tests.ports import free_ports
 
 SHOW = """
 import os
@@ -31,9 +35,35 @@ def test_the_program_finds_the_cluster_and_its_gateway(
     assert execute(sys.executable, "-c", SHOW).stdout.split() == ["shop", str(home), "None"]
     secret = tmp_path / "secret"
     secret.write_text("a/b c\n")
-    write_settings(shop, GatewaySettings(port=7777, password_file=str(secret)))
-    url = execute(sys.executable, "-c", SHOW).stdout.split()[2]
-    assert url == "redis://default:a%2Fb%20c@127.0.0.1:7777/0"
+    create_keys(shop.keys, shop.load().names)
+    [port] = free_ports(1)
+    cluster = Cluster(name="shop", home=home)
+    try:
+        cluster.set_gateway(GatewaySettings(port=port, password_file=str(secret)))
+        url = execute(sys.executable, "-c", SHOW).stdout.split()[2]
+    finally:
+        cluster.set_gateway(None)
+    assert url == f"redis://default:a%2Fb%20c@127.0.0.1:{port}/0"
+
+
+def test_nothing_runs_if_the_gateway_is_down(shop: ClusterDirectory) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as other_server:
+        port = other_server.getsockname()[1]
+        write_settings(shop, GatewaySettings(port=port))
+        taken = execute("echo", "ran")
+    stopped = execute("echo", "ran")
+    for outcome in (taken, stopped):
+        assert (outcome.returncode, outcome.stdout) == (5, "")
+        assert "gateway of cluster 'shop' is not running" in outcome.stderr
+    assert f"port {port} (Redis gateway) is already in use" in taken.stderr
+    assert "kvctl -c shop up --redis" in stopped.stderr
+
+
+def test_nothing_runs_if_the_gateway_settings_are_corrupt(shop: ClusterDirectory) -> None:
+    (shop.path / SETTINGS_FILE).write_text("{")
+    outcome = execute("echo", "ran")
+    assert (outcome.returncode, outcome.stdout) == (2, "")
+    assert SETTINGS_FILE in outcome.stderr
 
 
 def test_exit_code_and_signals_are_those_of_the_program(shop: ClusterDirectory) -> None:
