@@ -62,6 +62,12 @@ class SharedClusters:
         for cluster in self._new:
             cluster.reset()
 
+    def prepare(self, cluster: Cluster) -> None:
+        """Reset a cluster that the test uses indirectly, as `begin_test` would have."""
+        if cluster not in self._new and cluster not in self._kept:
+            cluster.reset()
+            self._new.append(cluster)
+
     def renew(self, cluster: Cluster) -> None:
         """Make it as new for who has it now, unless it is. Raises what `Cluster.reset` raises."""
         if cluster in self._new:
@@ -84,6 +90,10 @@ class SharedClusters:
 
 SHARED = pytest.StashKey[SharedClusters]()
 
+CLUSTER_FIXTURES: dict[Callable[..., object], str | None] = {}
+"""Maps each fixture function from a factory to the name of the fixture that provides its cluster,
+or to None if the function provides the cluster itself."""
+
 
 def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Cluster]]:
     """Create a session fixture for a cluster that all tests share (one per pytest-xdist worker).
@@ -91,7 +101,6 @@ def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Clu
     `options` are passed to `kvctl.Cluster`.
     """
 
-    @pytest.fixture(scope="session")
     def keep_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         """Return the session's shared cluster, which is reset before each test."""
         with kvctl.Cluster(**{**_configured(request.config), **options}) as cluster:
@@ -103,7 +112,8 @@ def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Clu
             yield cluster
             alike.remove(cluster)
 
-    return keep_cluster
+    CLUSTER_FIXTURES[keep_cluster] = None
+    return pytest.fixture(scope="session")(keep_cluster)
 
 
 def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[Client]]:
@@ -112,7 +122,6 @@ def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[Client
     The fixture first heals all faults, starts all nodes and deletes all keys.
     """
 
-    @pytest.fixture
     def begin_afresh(request: pytest.FixtureRequest) -> Iterator[Client]:
         """Return a client of the shared cluster, which is reset to a healthy, empty state."""
         cluster: Cluster = request.getfixturevalue(proc)
@@ -124,7 +133,8 @@ def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[Client
             yield client
         del running[request.fixturename or proc]
 
-    return begin_afresh
+    CLUSTER_FIXTURES[begin_afresh] = proc
+    return pytest.fixture(begin_afresh)
 
 
 def _configured(config: pytest.Config) -> dict[str, int | str]:

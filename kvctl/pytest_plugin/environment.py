@@ -1,0 +1,49 @@
+"""The implementation of `kvctl_env`: point the process environment at a test cluster.
+
+The cluster always gets a gateway. If `REDIS_URL` were left alone or removed, an application would
+use the inherited address or its own default, and either could be a store with real data.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+
+import pytest
+
+from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.environment import environment_of
+from kvctl.cluster.gateway.settings import HOST, GatewaySettings, read_settings
+from kvctl.errors import ClusterNotFoundError
+
+
+@contextmanager
+def export(cluster: Cluster, session: pytest.Session) -> Iterator[dict[str, str]]:
+    """Set and yield the cluster's variables, and restore their previous values on exit.
+
+    A gateway that is started here runs until the end of `session`, so that later tests reuse it.
+    """
+    settings = read_settings(cluster.directory)
+    if settings is None:
+        settings = GatewaySettings(port=_unused_port())
+        session.addfinalizer(partial(_disable_gateway, cluster))
+    cluster.set_gateway(settings)  # also restarts a gateway that an earlier test killed
+    variables = environment_of(cluster.directory)
+    # Use a separate instance, so that a test's `monkeypatch.undo()` does not revert the variables.
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in variables.items():
+            patch.setenv(name, value)
+        yield variables
+
+
+def _unused_port() -> int:
+    """Return a port from the ephemeral range, which kvctl never chooses for a node."""
+    with socket.create_server((HOST, 0)) as probe:
+        return int(probe.getsockname()[1])
+
+
+def _disable_gateway(cluster: Cluster) -> None:
+    with suppress(ClusterNotFoundError):  # the gateway was removed along with its cluster
+        cluster.set_gateway(None)

@@ -1,0 +1,99 @@
+"""`kvctl_env` and its ini setting keep an application's connections on the test cluster."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.examples.test_user_projects import Project
+
+CONFTEST = """
+import os
+import kvctl
+import pytest
+from kvctl.pytest_plugin import factories
+
+other_proc = factories.kvctl_proc(nodes=1)
+other_client = factories.kvctl_client("other_proc")
+
+@pytest.fixture
+def app():
+    with kvctl.connect() as client:
+        client.put("seed", "x")
+        yield client
+
+@pytest.fixture
+def untouched():
+    assert os.environ["KVCTL_HOME"] == os.path.abspath("home")
+    assert os.environ["REDIS_URL"] == "inherited"
+    assert "KVCTL_CLUSTER" not in os.environ
+"""
+WITH_FIXTURE = """
+import os, subprocess, sys
+import psutil, redis
+
+def test_every_interface_reaches_the_test_cluster(app, kvctl_client, kvctl_env):
+    subprocess.run([sys.executable, "-m", "kvctl", "put", "cli", "x"], check=True)
+    redis.from_url(os.environ["REDIS_URL"]).set("redis", "x")
+    assert {found.key for found in kvctl_client.scan()} == {b"seed", b"cli", b"redis"}
+    assert set(kvctl_env) == {"KVCTL_HOME", "KVCTL_CLUSTER", "REDIS_URL"}
+
+def test_other_tests_keep_their_environment(kvctl_proc, kvctl_client, untouched):
+    kvctl_client.put("left behind", "x")
+    gateway = psutil.Process(kvctl_proc.gateway().pid)
+    gateway.kill()
+    gateway.wait()
+
+def test_the_fixture_alone_resets_the_cluster_and_restarts_the_gateway(kvctl_env):
+    assert redis.from_url(os.environ["REDIS_URL"]).keys() == []
+
+def test_a_dedicated_cluster_is_used(kvctl_env, kvctl_cluster):
+    assert os.environ["KVCTL_HOME"] == str(kvctl_cluster.home)
+
+def test_a_failure_is_reported(kvctl_env):
+    assert not "reached"
+"""
+WITH_SETTING = """
+def test_client(app, kvctl_client):
+    assert kvctl_client.get("seed").found
+
+def test_cluster(app, kvctl_proc):
+    assert kvctl_proc.client().get("seed").found
+
+def test_client_from_a_factory(app, other_client):
+    assert other_client.get("seed").found
+
+def test_no_cluster(untouched):
+    pass
+"""
+
+
+@pytest.fixture
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
+    monkeypatch.setenv("REDIS_URL", "inherited")
+    monkeypatch.delenv("KVCTL_CLUSTER", raising=False)
+    project = Project(tmp_path)
+    project.write("tests/conftest.py", CONFTEST)
+    return project
+
+
+def test_the_fixture_redirects_one_test(project: Project) -> None:
+    project.write("tests/test_app.py", WITH_FIXTURE)
+    _, output = project.pytest("--kvctl-nodes", "1")
+    assert "1 failed, 4 passed in" in output, output
+    assert "FAILED tests/test_app.py::test_a_failure_is_reported" in output
+    assert "kvctl_env: events" in output
+
+
+def test_the_setting_redirects_every_test_that_uses_a_cluster(project: Project) -> None:
+    project.write("pytest.ini", "[pytest]\nkvctl_env = true\nkvctl_nodes = 1\n")
+    project.write("tests/test_app.py", WITH_SETTING)
+    code, output = project.pytest()
+    assert code == 0, output
+
+
+def test_an_invalid_setting_is_a_usage_error(project: Project) -> None:
+    code, output = project.pytest("-o", "kvctl_env=maybe")
+    assert code == pytest.ExitCode.USAGE_ERROR
+    assert "kvctl_env must be true or false" in output
