@@ -15,6 +15,7 @@ from kvctl.cluster.disk.creation import create_cluster, open_existing, start_all
 from kvctl.cluster.disk.held_state import HeldState
 from kvctl.cluster.disk.locking import Caller
 from kvctl.cluster.disk.run_state import ClusterRun, Registry
+from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle import deferral, single_nodes
 from kvctl.cluster.lifecycle.beside import WORDS_BESIDE, missing_beside, start_beside
 from kvctl.cluster.members.settling import resume_change
@@ -65,12 +66,15 @@ def bring_up(
         outdated = (
             f"{still_run(others)}; run `kvctl restart --all --rolling` to upgrade to {VERSION}"
         )
+        faults = Network(directory).remembered()
         return UpReport(
             cluster=directory.name,
             created=is_new,
             started=tuple(one for one in held.config.names if one in started or one in resumed),
             announcements=announcements + moved + rebuilding,
             warnings=(*without_writes(said).values(), *troubles, *([outdated] if others else [])),
+            faults=tuple(fault.id for fault in faults),
+            in_force=faults,
             nodes=held.config.names,
             quorum=held.config.quorum,
             config=held.config,

@@ -89,6 +89,8 @@ class UpReport(UpDocument, kw_only=True):
     config: ClusterConfig
     ends_in_s: float | None = None
     """When it stops by itself, as a `--ttl` of now or of earlier says; None: it does not."""
+    in_force: tuple[LinkFault, ...] = ()
+    """The active faults, whose IDs are in `faults`."""
 
 
 class DoctorFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -270,6 +270,8 @@ class UpDocument(Document, kw_only=True):
     """Informational messages, such as the quorum settings chosen for a small cluster."""
     warnings: tuple[str, ...] = ()
     """Warnings about nodes that are serving requests but have a problem."""
+    faults: tuple[str, ...] = ()
+    """IDs of the injected faults that are still active. Restarting nodes does not remove them."""
 
 
 class DownDocument(Document):

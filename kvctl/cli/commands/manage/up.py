@@ -121,6 +121,7 @@ def up(
 
     This command is idempotent: running nodes are left alone, and options that you omit keep their
     current values. It returns when every node serves requests and can reach every other node.
+    Injected faults survive a restart; any that are still active are listed.
 
     Examples:
       kvctl up                                 five nodes, N=3 R=2 W=2
@@ -136,6 +137,8 @@ def up(
         with nullcontext() if fg else tells_what_runs(run):
             report = cluster.up(options, wait=not no_wait)
         _show_up(run, report, waited=not no_wait)
+        if report.in_force:
+            run.out.note(in_force_note(report.in_force))
         if redis:
             settings = read_settings(cluster.directory) or GatewaySettings()
             cluster.set_gateway(settings)

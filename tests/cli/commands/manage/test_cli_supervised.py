@@ -26,6 +26,7 @@ from kvctl.cluster_directory import open_cluster
 from kvctl.errors import ClusterUnreachableError
 from kvctl.output.documents.cluster import DownDocument
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
@@ -59,6 +60,15 @@ def status_of(*nodes: NodeStatus) -> ClusterStatus:
     return ClusterStatus(
         cluster="shop", quorum=QuorumConfig(3, 2, 2, "sloppy"), epoch=1, nodes=tuple(nodes)
     )
+
+
+def test_up_lists_active_faults(supervised: Supervised, kvctl: Command) -> None:
+    fault = LinkFault(id="f1", kind="link", links=(("n1", "n2"),), drop=True)
+    supervised(
+        "up", up_report(created=False, started=(), seconds=0.1, faults=("f1",), in_force=(fault,))
+    )
+    assert "active fault: f1 (cut: n1>n2); run `kvctl heal" in kvctl("up").stderr
+    assert kvctl("up", "-o", "json").document["faults"] == ["f1"]
 
 
 def test_up_passes_on_what_is_asked_for_and_tells_what_came_of_it(
