@@ -117,7 +117,7 @@ class HeldState:
         self.remember_of(names, pid=0, started_s=0.0, nonce="")
 
     def remember_snapshots(self, snapshots: Snapshots) -> None:
-        """Note the generations and actor epochs that nodes reported, if they are higher."""
+        """Record each node's ring epoch, and its generation and actor epoch if they are higher."""
         self.snapshots = snapshots
         changed = {}
         for name, snapshot in snapshots.items():
@@ -126,6 +126,7 @@ class HeldState:
                 known,
                 generation=max(known.generation, snapshot.generation),
                 actor_epoch=max(known.actor_epoch, snapshot.actor_epoch),
+                ring_epoch=snapshot.ring_epoch,
             )
         self.remember(changed)
 

@@ -79,6 +79,10 @@ class NodeRun(msgspec.Struct, frozen=True):
     deferred: DeferredAction | None = None
     given_up: bool = False
     """It was to be declared lost. So nobody waits for its data, even if it is started again."""
+    ring_epoch: int = 0
+    """Ring epoch that the node last reported, or 0 if it has not reported one."""
+    proposed_epoch: int = 0
+    """Epoch of the topology that was proposed to add this node, or 0 if there was no proposal."""
 
     @property
     def identity(self) -> ProcessIdentity | None:
@@ -114,7 +118,12 @@ class ClusterRun(msgspec.Struct, frozen=True):
         """What holds of a copy of this cluster that has an id of its own now: how far its disks had
         come, and what was broken; its processes are the other's."""
         nodes = {
-            name: NodeRun(generation=node.generation, actor_epoch=node.actor_epoch)
+            name: NodeRun(
+                generation=node.generation,
+                actor_epoch=node.actor_epoch,
+                ring_epoch=node.ring_epoch,
+                proposed_epoch=node.proposed_epoch,
+            )
             for name, node in self.nodes.items()
         }
         return msgspec.structs.replace(self, cluster_id=cluster_id, expiry=None, nodes=nodes)

@@ -375,7 +375,7 @@ def _member_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnos
             answers = nodes.told(CHANGES, running_among(processes))
     except StoreError:
         return  # a key is gone, or they are of another version: found already
-    for name in dispensable(held.config.names, answers):
+    for name in dispensable(held.config.names, answers, held.run):
         yield Diagnosis(
             "no_member",
             name,

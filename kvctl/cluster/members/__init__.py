@@ -9,5 +9,6 @@ server from before it joins until after it has left.
 * `giving_up`  what is lost with members whose disks never return
 * `new_disks`  members that were wiped get their votes back first
 * `beginning`  what it takes until the nodes have agreed to begin, new servers included
+* `canceling`  rolling back a change, including one whose vote is undecided
 * `settling`   what is no member any more is stopped, and its directory goes
 """

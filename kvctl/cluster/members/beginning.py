@@ -79,14 +79,28 @@ def plan_change(nodes: NodeCommands, request: ChangeRequest) -> PlanAnswer:
 
 
 def _ask_in_turn(nodes: NodeCommands, names: Sequence[str], request: ChangeRequest) -> PlanAnswer:
-    """What the first node says that answers."""
+    """Return the plan from the first node that responds.
+
+    A node that did not respond to a commit may have proposed the change anyway. A rejection from
+    the next node is then inconclusive, and is raised as `ClusterUnreachableError`.
+    """
     if not names:
         raise InvalidRequestError(
             "cannot remove every node: no node would remain to take over the data",
             hint="add a node first, or run `kvctl down --purge` to delete the cluster",
         )
-    for name in names:
-        answers = nodes.ask({name: request}, CHANGE)
+    for index, name in enumerate(names):
+        try:
+            answers = nodes.ask({name: request}, CHANGE)
+        except (InvalidRequestError, UnavailableError) as rejection:
+            if request.commit is None or not index:
+                raise
+            raise ClusterUnreachableError(
+                f"the membership change may have started: {', '.join(names[:index])} did not "
+                f"respond, and {rejection.message}",
+                hint="run `kvctl status` to check the nodes, then `kvctl node changes` to see "
+                "whether the change has started",
+            ) from rejection
         if name in answers:
             return answers[name]
     raise ClusterUnreachableError(
@@ -137,6 +151,7 @@ def begin_change(
             request = wanted.request(listed, disks)
             if names:
                 _introduce(held, nodes, request)
+                held.remember_of(names, proposed_epoch=plan.epoch + 1)
             request = msgspec.structs.replace(request, commit=plan.version)
             is_asked = True
             begun = plan_change(nodes, request)

@@ -12,6 +12,7 @@ import msgspec
 
 from kvctl.cluster.disk.held_state import HeldState, hold
 from kvctl.cluster.disk.locking import Caller
+from kvctl.cluster.disk.run_state import ClusterRun, Registry
 from kvctl.cluster.members.beginning import (
     IN_DOUBT,
     begin_change,
@@ -20,9 +21,10 @@ from kvctl.cluster.members.beginning import (
     force_lost,
     plan_change,
 )
+from kvctl.cluster.members.canceling import roll_back
 from kvctl.cluster.members.giving_up import Cost, cost_of
 from kvctl.cluster.members.new_disks import admit_new_disks, await_new_disks
-from kvctl.cluster.members.settling import resume_change, settle
+from kvctl.cluster.members.settling import resume_change, settle, undecided_joiners
 from kvctl.cluster.members.wanted import WantedChange
 from kvctl.cluster.observe.ask_nodes import looks
 from kvctl.cluster.observe.changes import are_voting, changes_document, newest_of
@@ -32,13 +34,7 @@ from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import ClusterUnreachableError, NameTakenError, TakenBackError, WaitTimeoutError
 from kvctl.output.documents.cluster import ChangesDocument
 from kvctl_node.config import ClusterConfig
-from kvctl_node.protocol.admin_messages import (
-    CANCEL,
-    CHANGES,
-    ChangesAnswer,
-    NoArguments,
-    PlanAnswer,
-)
+from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments, PlanAnswer
 
 MOVE_TIMEOUT_S = 600.0
 """How long a change of members may take."""
@@ -166,16 +162,20 @@ class Members:
 
     def see_through(self, *, timeout_s: float) -> None:
         """Wait until nothing moves, and end who has left. Raises `WaitTimeoutError`."""
+        run = ClusterRun()
         with self._nodes() as nodes:
             for _ in looks(timeout_s, every_s=LOOK_INTERVAL_S):
                 answers = nodes.told(CHANGES)
                 newest = newest_of(answers)
                 moves = are_voting(answers) or any(one.pending for one in answers.values())
-                if newest is not None and not moves:
+                # Leave the lock free for the command that brings an unresponsive member back.
+                undecided = undecided_joiners(nodes.names, answers, run)
+                if newest is not None and not moves and not undecided:
                     with self._held() as held:
                         settle(held)
                         if newest.members.keys() >= set(held.config.names):
                             return
+                        run = held.run
         raise _still_moving(timeout_s)
 
     def _until_done(
@@ -209,15 +209,14 @@ class Members:
             )
 
     def cancel(self, *, timeout_s: float = 30.0) -> None:
-        """Take back the change that is under way; on return the members are as before.
+        """Roll back the change in progress and remove the nodes that were joining.
 
-        Raises `InvalidRequestError` if it is too late, or there is none, `WaitTimeoutError`.
+        Raises the same errors as `canceling.roll_back`.
         """
         admit_new_disks(self._directory, self._caller)
+        run = Registry(self._directory.home).read(self._directory.name).of(self.config.cluster_id)
         with self._nodes() as nodes:
-            answers = nodes.ask_all(CHANGES, NoArguments())
-            newest = max(answers, key=lambda name: answers[name].epoch)
-            nodes.ask_one(newest, CANCEL, NoArguments())
+            roll_back(nodes, run, self._caller.notify, timeout_s=timeout_s)
         self.see_through(timeout_s=timeout_s)
 
     def _held(self) -> AbstractContextManager[HeldState]:

@@ -3,9 +3,9 @@
 N follows the number of members in a small cluster, and the configuration follows the nodes.
 
 A removed node keeps running until enough others use the map without it. Before that, it may be the
-only node that knows the decision. A server that is to join stays while a node says that they vote:
-they may yet take it in, and would then wait for it. If only a silent node knows of the vote, that
-can still happen. The nodes then take the change back after a minute.
+only node that knows the decision. A joining node is kept while the vote on adding it can still
+succeed: while any node reports a vote, or while a member that may hold the proposal is
+unresponsive.
 
 A member that left has handed over all its data, so its directory is deleted. A member that was
 declared lost may have the only copy of something, so its directory is set aside.
@@ -14,13 +14,14 @@ declared lost may have the only copy of something, so its directory is set aside
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
 
 from kvctl.cluster.autoscale.state import forget_added
 from kvctl.cluster.disk.held_state import HeldState
+from kvctl.cluster.disk.run_state import ClusterRun
 from kvctl.cluster.lifecycle.single_nodes import stop_nodes
 from kvctl.cluster.observe.ask_nodes import Snapshots
 from kvctl.cluster.observe.changes import are_voting, newest_of
@@ -38,9 +39,10 @@ def settle(held: HeldState) -> None:
     with NodeCommands(held.directory, held.config) as nodes:
         answers = nodes.told(CHANGES)
         snapshots = nodes.connections.ask_status(answers, timeout_s=ANSWER_TIMEOUT_S)
+    held.remember_snapshots(snapshots)
     _follow_quorum(held, snapshots)
     _follow_capacities(held, newest_of(answers))
-    for name in dispensable(held.config.names, answers):
+    for name in dispensable(held.config.names, answers, held.run):
         has_handed_over = name in answers and not held.run.node(name).given_up
         discard_node(held, name, is_empty=has_handed_over)
 
@@ -78,17 +80,40 @@ def _follow_capacities(held: HeldState, newest: ChangesAnswer | None) -> None:
             held.save(config)
 
 
-def dispensable(names: tuple[str, ...], answers: Mapping[str, ChangesAnswer]) -> Iterator[str]:
-    """Who of the listed nodes is no member, by the newest map, and needed by nobody to know it."""
+def undecided_joiners(
+    names: Sequence[str], answers: Mapping[str, ChangesAnswer], run: ClusterRun
+) -> tuple[str, ...]:
+    """Return the nodes that a proposal held by an unresponsive member could still add.
+
+    A proposal applies to one epoch, so it expires as soon as a later topology is decided.
+    """
+    newest = newest_of(answers)
+    if newest is None or newest.members.keys() - newest.lost <= answers.keys():
+        return ()
+    return tuple(
+        name
+        for name in names
+        if name not in newest.members and run.node(name).proposed_epoch > newest.epoch
+    )
+
+
+def dispensable(
+    names: tuple[str, ...], answers: Mapping[str, ChangesAnswer], run: ClusterRun | None = None
+) -> Iterator[str]:
+    """Yield the nodes that are not members, cannot become members, and are safe to stop.
+
+    `run` records which nodes were proposed as members.
+    """
     newest = newest_of(answers)
     if newest is None or not newest.epoch:
         return
     left = newest.members.keys() - newest.lost
     know = [name for name in left if name in answers and answers[name].epoch == newest.epoch]
     is_final = 2 * len(know) > len(left) and not are_voting(answers)
+    undecided = undecided_joiners(names, answers, run) if run else ()
     for name in names:
         may_stop = name in answers and answers[name].may_stop
-        if name not in newest.members and (is_final or may_stop):
+        if name not in newest.members and name not in undecided and (is_final or may_stop):
             yield name
 
 
@@ -109,7 +134,7 @@ def discard_node(held: HeldState, name: str, *, is_empty: bool) -> None:
                 shutil.rmtree(aside)
     except OSError as error:
         raise HomeError(f"cannot remove node directory {path}: {error.strerror}") from error
-    held.remember_of((name,), given_up=False)
+    held.remember_of((name,), given_up=False, proposed_epoch=0, ring_epoch=0)
     forget_added(held.directory, name)
 
 

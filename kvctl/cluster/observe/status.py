@@ -2,7 +2,8 @@
 
 Three questions, in this order. Is there a process of the node (by identity, else found by its
 command line)? Does it run, or stand still? Does it answer on its socket with the nonce it was
-started with? The registry contributes only what was *asked for*, which tells `stopped` from `dead`.
+started with? The registry contributes what was *asked for*, which tells `stopped` from `dead`, and
+the last reported epoch if no node responds.
 
 Every command may observe at any time: nothing here takes a lock or writes anything.
 """
@@ -90,6 +91,8 @@ def observe(
     others = other_releases({name: processes[name] for name in running})
     founding = founding_map(config)
     shares = shares_of(founding.old.rows)
+    epochs = [snapshot.ring_epoch for snapshot in snapshots.values()]
+    epochs = epochs or [run.node(name).ring_epoch for name in config.names]
 
     def status_of(spec: NodeSpec) -> NodeStatus:
         name, state = spec.name, states[spec.name]
@@ -121,7 +124,7 @@ def observe(
     return ClusterStatus(
         cluster=config.name,
         quorum=config.quorum,
-        epoch=max([founding.epoch, *(one.ring_epoch for one in snapshots.values())]),
+        epoch=max([founding.epoch, *epochs]),
         nodes=tuple(map(status_of, config.nodes)),
     )
 

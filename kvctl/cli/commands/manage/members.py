@@ -213,7 +213,8 @@ def cancel(run: Invocation) -> None:
     """Roll back the membership change in progress.
 
     A change can be rolled back only until reads switch to the new replicas. Nodes that were joining
-    are stopped and removed.
+    are stopped and removed. If the nodes are still voting on the change, this command waits for the
+    result first.
 
     Examples:
       kvctl node cancel

@@ -227,6 +227,11 @@ class ChangeRequests(msgspec.Struct, frozen=True):
     def on_cancel(self, arguments: NoArguments, now: Instant) -> ChangesAnswer:
         """Take the change under way back. Raises `InvalidRequestError` if it is too late."""
         current = self._acting_by()
+        if not current.has_work and self.agreement.is_voting:
+            raise InvalidRequestError(
+                "cannot cancel yet: the nodes are still voting on a membership change",
+                "try again once a majority of the nodes can reach each other",
+            )
         if not current.has_work:
             raise InvalidRequestError("no membership change is in progress")
         if current.phase == Phase.SWITCHED:

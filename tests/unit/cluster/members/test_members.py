@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, call
 
 import pytest
 
@@ -142,7 +142,7 @@ def test_a_change_is_not_through_while_the_nodes_vote_on_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Else nobody would end the node that is to leave."""
-    nodes = Mock(told=lambda _: {"n1": answer("n1", voting=True)})
+    nodes = Mock(names=NAMES, told=lambda _: {"n1": answer("n1", voting=True)})
     monkeypatch.setattr(Members, "_nodes", lambda _: nullcontext(nodes))
     monkeypatch.setattr(Members, "_held", lambda _: pytest.fail("it is too early to tidy up"))
     with pytest.raises(WaitTimeoutError):
@@ -210,7 +210,7 @@ def test_a_server_stays_if_the_nodes_may_yet_decide_that_it_joins(
     monkeypatch: pytest.MonkeyPatch, phase: str
 ) -> None:
     discarded: list[str] = []
-    held: Any = SimpleNamespace(config=CONFIG, directory=None, save=lambda _: None)
+    held: Any = SimpleNamespace(config=CONFIG, directory=None, save=Mock(), remember_of=Mock())
     monkeypatch.setattr(beginning, "NodeCommands", lambda *_: nullcontext())
     monkeypatch.setattr(beginning, "plan_change", lambda *_: BEGUN)
     monkeypatch.setattr(beginning, "_introduce", lambda *_: None)
@@ -221,6 +221,8 @@ def test_a_server_stays_if_the_nodes_may_yet_decide_that_it_joins(
     with pytest.raises(KeyboardInterrupt):
         begin_change(held, WantedChange(joining=(NodeSpec("n4"),)), None, timeout_s=1)
     assert discarded == ([] if phase == "asks" else ["n4"])
+    proposals = [call(["n4"], proposed_epoch=BEGUN.epoch + 1)] if phase == "asks" else []
+    assert held.remember_of.call_args_list == proposals
 
 
 def test_whoever_is_interrupted_while_the_nodes_decide_leaves_it_going(

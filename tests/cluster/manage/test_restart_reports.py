@@ -1,0 +1,24 @@
+"""What `status` and `up` report about state that outlives the node processes."""
+
+from __future__ import annotations
+
+from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.members.wanted import joining
+from kvctl.cluster.settings.up_options import UpOptions
+from tests.cluster.quick_timing import quick
+
+
+def test_the_epoch_and_active_faults_are_reported_across_a_restart() -> None:
+    with Cluster(config=quick(UpOptions(nodes=1))) as cluster:
+        cluster.members.carry_out(joining(cluster.config), timeout_s=30)
+        epoch = cluster.status().epoch
+        assert epoch > 1
+        assert cluster.up().faults == ()
+        fault = cluster.network.isolate(["n2"])
+        assert cluster.up().faults == (fault,)
+
+        cluster.kill("n1", "n2")
+        assert cluster.status().epoch == epoch
+        cluster.stop()
+        assert cluster.status().epoch == epoch
+        assert cluster.up().faults == (fault,)
