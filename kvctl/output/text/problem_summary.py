@@ -9,6 +9,7 @@ Memory use is bounded, however many lines or distinct causes there are.
 
 from __future__ import annotations
 
+from bisect import insort
 from dataclasses import dataclass, field
 
 NUMBERS_MAX = 5
@@ -42,7 +43,7 @@ class ProblemSummary:
         """Record a problem on line `number`. Return True if it is the first of a listed cause.
 
         If `message` has details that vary between lines, pass a `cause` that identifies the kind
-        of problem. The first message of each cause is the one that is reported.
+        of problem. Each cause is reported with the message of its earliest line.
         """
         key = message if cause is None else cause
         is_new = key not in self._groups and len(self._groups) < CAUSES_MAX
@@ -50,8 +51,10 @@ class ProblemSummary:
             self._groups[key] = _Group(message)
         group = self._groups.get(key, self._others)
         group.count += 1
-        if len(group.numbers) < NUMBERS_MAX:
-            group.numbers.append(number)
+        if group is not self._others and group.numbers and number < group.numbers[0]:
+            group.message = message
+        insort(group.numbers, number)
+        del group.numbers[NUMBERS_MAX:]
         self._count += 1
         return is_new
 
