@@ -193,7 +193,7 @@ def test_ctrl_c_ends_a_load_with_130_and_says_how_far_it_came(
     load.send_signal(signal.SIGINT)
     _, errors = load.communicate(timeout=NO_LINGER_S)
     assert load.returncode == 130
-    assert "line 2 (too long): value is too large: 2097152 bytes" in errors
+    assert "line 2: value is too large: 2097152 bytes" in errors
     assert "interrupted\n" in errors
     assert " loaded in " in errors
     assert "1 rejected" in errors

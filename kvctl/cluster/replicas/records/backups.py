@@ -27,10 +27,17 @@ from typing import IO, cast
 import msgspec
 
 from kvctl.client import Batch, Client, Pending
+from kvctl.cluster.replicas.records.entries import Entry, LoadedRecord
 from kvctl.cluster.replicas.records.loading import Fate, Loader, OnRefusal, delete_found
-from kvctl.cluster.replicas.records.read_ahead import Line, together
-from kvctl.cluster.replicas.records.record_lines import kept_of, parse_kept, read_lines
+from kvctl.cluster.replicas.records.read_ahead import together
+from kvctl.cluster.replicas.records.record_lines import (
+    kept_of,
+    line_too_long,
+    parse_kept,
+    read_lines,
+)
 from kvctl.output.documents.data import BackupDocument
+from kvctl.output.text.json_texts import Text
 from kvctl_node.causality.restored_object import KeptObject
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.documents import UNREADABLE
@@ -168,8 +175,8 @@ class Restorer(Loader):
         self._keys: set[bytes] = set()
         """Digests of all keys of the backup."""
         self._client = client
-        self._next: deque[tuple[str, KeptObject, Pending]] = deque()
-        """Keys of the lines that come next, what the backup has of them, and what the cluster."""
+        self._next: deque[tuple[KeptObject, Pending]] = deque()
+        """For each upcoming record, its versions in the backup and its read from the cluster."""
 
     def restore(
         self, directory: Path, *, replace: bool, on_line: Callable[[int], None] = lambda size: None
@@ -192,22 +199,24 @@ class Restorer(Loader):
         lacking = (one for one in client.scan() if _digest(one.key) not in self._keys)
         return delete_found(client, lacking)
 
-    def _look_up(self, lines: Iterable[Line]) -> Iterator[Line]:
-        """The lines; what the cluster has of their keys is read before, for many at once."""
-        for some in together(lines, LOOKED_UP):
+    def _look_up(self, lines: Iterable[Text]) -> Iterator[Entry]:
+        """Yield an entry for each line, after reading the keys from the cluster in batches."""
+        for group in together(lines, LOOKED_UP, lambda line: len(line[1] or b"")):
+            entries = []
             with self._client.batch() as batch:
-                for _, line in some:
-                    if line is not None:
-                        key, kept = parse_kept(line)
-                        self._keys.add(_digest(key.encode()))
-                        self._next.append((key, kept, batch.get(key)))
-            yield from some
+                for number, line in group:
+                    if line is None:
+                        entries.append(Entry(number, 0, line_too_long()))
+                        continue
+                    key, kept = parse_kept(line)
+                    self._keys.add(_digest(key.encode()))
+                    self._next.append((kept, batch.get(key)))
+                    values = tuple(value for _, _, value in kept.siblings)
+                    entries.append(Entry(number, len(line), LoadedRecord(key, values)))
+            yield from entries
 
-    def load_line(self, batch: Batch, number: int, line: bytes | None) -> None:
-        if line is None:
-            super().load_line(batch, number, line)
-            return
-        key, kept, pending = self._next.popleft()
+    def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
+        key, (kept, pending) = record.key, self._next.popleft()
         try:
             present = pending.result()
             if kept_of(present) == kept:

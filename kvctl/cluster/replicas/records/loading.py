@@ -2,28 +2,36 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, ClassVar
 
-from kvctl.cluster.replicas.records.record_lines import LINE_BYTES_MAX, LoadedRecord, parse_record
+from kvctl.cluster.replicas.records.entries import Entry, LoadedRecord, shown
 from kvctl.errors import ClusterUnreachableError
 from kvctl.output.text.counts import counted
 from kvctl.output.text.durations import format_duration
+from kvctl.output.text.problem_summary import ProblemSummary
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client import Batch, Client, GetResult, Pending
-    from kvctl.cluster.replicas.records.read_ahead import Line
 
 DOUBTS_MORE = 10
 """So many writes in doubt, more than can be under way at once, end a load: the nodes are silent."""
 REFUSALS_NAMED_MAX = 20
-"""Further refusals are only counted: a million wrong lines usually have one cause."""
+"""Maximum calls of `on_refusal`. Every failure is still counted in `Loader.problems`."""
+_DETAILS = re.compile(r"""(?<!\w)['"].*['"]|0x[0-9a-f]+|\d+""")
+"""The parts of a message that vary between failures with the same cause."""
 
 OnRefusal = Callable[[int, str, StoreError], None]
 """Told the number of a line, its key if that is known, and why it was not stored."""
+
+
+class _StopReadingError(Exception):
+    """Unwinds a reader that is waiting for input when the load has to stop."""
 
 
 class Fate:
@@ -53,8 +61,9 @@ class Loader:
         """Keys that the store has otherwise than they were sent, if that was looked at."""
         self.unreachable: ClusterUnreachableError | None = None
         """Why going on is of no use."""
-        self.ignored: set[str] = set()
-        """Unknown fields of records."""
+        self.problems = ProblemSummary()
+        self.hints: dict[str, None] = {}
+        """The distinct hints for `problems`, in order."""
         self.seconds = 0.0
         """How long it took to send the records."""
         self._on_refusal = on_refusal
@@ -62,39 +71,73 @@ class Loader:
         self._doubts = 0
         """Writes in a row that ended with one of `silent`."""
         self._named = 0
+        self._batch: Batch | None = None
+        """Set while records are being sent."""
+        self._is_interrupted = False
         self._silences: set[str] = set()
         """Messages about writes without an answer, each printed once."""
 
-    def load(self, client: Client, lines: Iterable[Line], on_line: Callable[[int], None]) -> None:
-        """Store the records; `on_line` is told the size of each.
+    def load(
+        self, client: Client, entries: Iterable[Entry], on_entry: Callable[[int], None]
+    ) -> None:
+        """Store the records, and call `on_entry` with the size of each.
 
-        Raises `ClusterUnreachableError` if no node answered any more, or `IndeterminateError` if
-        records may have been stored then.
+        Raises `ClusterUnreachableError` if the nodes stop responding, or `IndeterminateError` if
+        records may have been stored by then. Raises `KeyboardInterrupt` after `interrupt`, and
+        `InvalidRequestError` if the input becomes unreadable. Either way, the counts are accurate.
         """
         began_s = time.monotonic()
+        taken, unreadable = 0, None
         try:
-            with client.batch(self.in_flight, ordered=True) as batch:
-                for number, line in lines:
-                    self.load_line(batch, number, line)
-                    on_line(len(line or b""))
-                    if self.unreachable is not None:
-                        break  # going on is no use; what is under way gets its answer, or none
+            with client.batch(self.in_flight, ordered=True) as batch, suppress(_StopReadingError):
+                self._batch = batch
+                try:
+                    for line, size, record in entries:
+                        if self._is_interrupted:
+                            break
+                        taken += 1
+                        if isinstance(record, LoadedRecord):
+                            self.submit(batch, line, record)
+                        else:
+                            self.refuse(line, getattr(record, "key", ""), record)
+                        on_entry(size)
+                        if self.unreachable is not None:
+                            break
+                except InvalidRequestError as error:
+                    unreadable = error  # raised once the writes in flight have finished
         finally:
+            self._batch = None
             self.seconds = time.monotonic() - began_s
+            # An exception abandons the writes in flight, so their outcome is unknown.
+            self.indeterminate = taken - self.loaded - self.refused
+        if self._is_interrupted:
+            raise KeyboardInterrupt
         if self.unreachable is not None:
             raise self._cut_short(self.unreachable)
+        if unreadable is not None:
+            raise unreadable
         self.finish(client)
 
-    def load_line(self, batch: Batch, number: int, line: bytes | None) -> None:
-        """Submit one line (None: it was too long); blocks while too much is in flight."""
-        try:
-            if line is None:
-                raise InvalidRequestError(f"the line is longer than {LINE_BYTES_MAX} bytes")
-            record = parse_record(line, self.ignored)
-        except InvalidRequestError as error:
-            self.refuse(number, getattr(error, "key", ""), error)
-            return
-        self.submit(batch, number, record)
+    def interrupt(self) -> bool:
+        """Ask `load` to stop once the writes in flight have finished. Safe in a signal handler.
+
+        Return False if `load` is not sending records or has already been asked.
+        """
+        if self._batch is None or self._is_interrupted:
+            return False
+        self._is_interrupted = True
+        return True
+
+    def on_idle(self) -> None:
+        """Finish the queued writes. The reader calls this while it waits for input."""
+        if self._batch is not None:
+            self.flush(self._batch)
+        if self._is_interrupted or self.unreachable is not None:
+            raise _StopReadingError
+
+    def flush(self, batch: Batch) -> None:
+        """Send the writes that `batch` has queued."""
+        batch.wait()
 
     def finish(self, client: Client) -> None:
         """Called when all are sent and answered."""
@@ -144,6 +187,11 @@ class Loader:
 
     def refuse(self, number: int, key: str, error: StoreError) -> None:
         """Count and name a record that was not stored, or may not have been."""
+        if not isinstance(error, ClusterUnreachableError):
+            message = f"{error.message} (at key {shown(key)})" if key else error.message
+            is_new = self.problems.add(number, message, cause=_DETAILS.sub("", error.message))
+            if is_new and error.hint:
+                self.hints[error.hint] = None
         if isinstance(error, IndeterminateError):
             self.indeterminate += 1
             if error.message in self._silences:
@@ -179,11 +227,7 @@ class Loader:
             parts.append(f"{self.refused} rejected")
         if self.indeterminate:
             parts.append(f"{self.indeterminate} may or may not have been stored (load them again)")
-        unnamed = self.refused + self.indeterminate - self._named
-        summary = ", ".join(parts)
-        if unnamed > 0 and self._named == REFUSALS_NAMED_MAX:
-            return f"{summary}; {counted(unnamed, 'error')} not shown"
-        return summary
+        return ", ".join(parts)
 
 
 def _joined(hint: str, other: str) -> str:

@@ -7,11 +7,10 @@ order.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from typing import TypeVar
 
-import msgspec
-
-from kvctl_node.config.documents import UNREADABLE
+from kvctl.cluster.replicas.records.entries import Entry, LoadedRecord
 from kvctl_node.ownership.ring.key_hash import hash_of
 
 SORTED_LINES = 8192
@@ -19,39 +18,30 @@ SORTED_LINES = 8192
 BYTES_MAX = 16 * 1024 * 1024
 """Of all lines that are read ahead, so that large values take no more memory."""
 
-Line = tuple[int, bytes | None]
-"""Its number, and its bytes unless it is too long."""
+T = TypeVar("T")
 
 
-class _Keyed(msgspec.Struct):
-    key: str
-
-
-_decoder = msgspec.json.Decoder(_Keyed)
-
-
-def together(lines: Iterable[Line], lines_max: int) -> Iterator[list[Line]]:
-    """The lines, as many at once as may be read ahead."""
-    some: list[Line] = []
+def together(items: Iterable[T], items_max: int, size_of: Callable[[T], int]) -> Iterator[list[T]]:
+    """Yield the items in groups that are small enough to read ahead."""
+    group: list[T] = []
     size_bytes = 0
-    for number, line in lines:
-        some.append((number, line))
-        size_bytes += len(line or b"")
-        if len(some) == lines_max or size_bytes > BYTES_MAX:
-            yield some
-            some, size_bytes = [], 0
-    yield some
+    for item in items:
+        group.append(item)
+        size_bytes += size_of(item)
+        if len(group) == items_max or size_bytes > BYTES_MAX:
+            yield group
+            group, size_bytes = [], 0
+    yield group
 
 
-def in_ring_order(lines: Iterable[Line]) -> Iterator[Line]:
-    """The lines, sorted by the places of their keys in the ring, some thousands at a time."""
-    for some in together(lines, SORTED_LINES):
-        yield from sorted(some, key=_place)
+def in_ring_order(entries: Iterable[Entry]) -> Iterator[Entry]:
+    """Yield the entries sorted by token, a few thousand at a time."""
+    for group in together(entries, SORTED_LINES, lambda entry: entry.size):
+        yield from sorted(group, key=_token)
 
 
-def _place(line: Line) -> int:
-    """Where the key is in the ring; what has no key comes first, to be refused."""
-    try:
-        return hash_of(_decoder.decode(line[1] or b"").key.encode())[0]
-    except UNREADABLE:
+def _token(entry: Entry) -> int:
+    """Return the position of the key on the ring. Rejected records sort first."""
+    if not isinstance(entry.record, LoadedRecord):
         return -1
+    return hash_of(entry.record.key.encode("utf-8", "surrogateescape"))[0]

@@ -11,22 +11,31 @@ not know such keys refuses it.
 `load` also reads what `get`, `scan` and `conflicts` print with `-o jsonl`: the fields are the same.
 It ignores unknown fields, with one warning for each name. How the records are laid out doesn't
 matter (`kvctl.output.text.json_texts`).
+
+A key that is a number, or a value that is not a string, is stored as its JSON text. Numbers are
+never parsed, so they keep every digit.
 """
 
 from __future__ import annotations
 
 import base64
-import re
 from collections.abc import Iterator
 from operator import itemgetter
-from typing import IO, TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
 
 import msgspec
 
-from kvctl.output.text.escaping import command, quoted
+from kvctl.cluster.replicas.records.entries import (
+    LoadedRecord,
+    RefusedRecordError,
+    normalized,
+    shown_names,
+)
+from kvctl.cluster.replicas.records.input_stream import ENCODING_HINT
+from kvctl.output.text.escaping import command
 from kvctl.output.text.json_texts import UNCLOSED, Text, json_texts
 from kvctl_node.causality.restored_object import KeptObject
-from kvctl_node.config.documents import UNREADABLE, ForeignEncodingError, why_unreadable
+from kvctl_node.config.documents import UNREADABLE, why_unreadable
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -34,38 +43,20 @@ if TYPE_CHECKING:
 
 LINE_BYTES_MAX = 128 * 1024 * 1024
 """A longer line is refused, because a line has to fit into memory."""
-_UNPACKERS = {
-    "compressed with gzip": "gzip -dc",
-    "compressed with zstd": "zstd -dc",
-    "compressed with bzip2": "bzip2 -dc",
-    "compressed with xz": "xz -dc",
-    "a zip archive": "unzip -p",
-}
 _HINT = 'write each record as {"key": "...", "value": "..."}'
-_MENDS = {
-    "got `": "jq -c '[.] | flatten[] | (.key, .value | values) |= tostring' FILE | kvctl load "
-    "stores numbers and objects as text.",
-    "not UTF-8": "iconv -f WINDOWS-1252 -t UTF-8 FILE | kvctl load reads what older programs of "
-    "Windows write.",
-}
-"""Part of a reason → the command for a file that is full of it."""
-_WITHOUT_KEY = (
-    "jq -c '[.] | flatten[] | {key: (.id // error(\"no id\") | tostring), value: tostring}' FILE "
-    "| kvctl load takes the field id as the key, and the whole object as the value."
+_NO_VALUE_HINT = (
+    "name the value's field with --value, or pass `--key key` to store entire objects, or "
+    "`--format map` to store each field as a key"
 )
-_HEADING = re.compile(rb"(?=[^{}\[\]:\n]*+\n?\Z)[^,;\t\n]*+[,;\t]")
-"""Of a table: the names of its columns. Nothing of JSON is in it, so it is no damaged record."""
-_ROWS = (
-    'import csv, json, sys; sys.stdin.reconfigure(encoding="utf-8-sig"); '
-    'rows = csv.DictReader(sys.stdin, delimiter="%s"); '
-    'print(*(json.dumps({"key": next(iter(row.values())), "value": row.get("value", '
-    "json.dumps(row))}) for row in rows))"
-)
-"""A program that makes records of them."""
+_NULL = msgspec.Raw(b"null")
+
+Fields = dict[str, msgspec.Raw]
+"""The members of a JSON object, with their values still unparsed."""
+T = TypeVar("T")
 
 
 class _Content(msgspec.Struct):
-    value: str | None = None
+    value: msgspec.Raw = _NULL
     enc: Literal["utf-8", "base64"] = "utf-8"
 
 
@@ -76,7 +67,7 @@ class _VersionLine(_Content):
 
 
 class _RecordLine(_Content):
-    key: str | None = None
+    key: msgspec.Raw = _NULL
     key_base64: str | None = None
     siblings: list[_VersionLine] | None = None
 
@@ -87,27 +78,10 @@ class _BareLine(_RecordLine, forbid_unknown_fields=True):
 
 _decoder = msgspec.json.Decoder(_RecordLine)
 _bare_decoder = msgspec.json.Decoder(_BareLine)
+_fields_decoder = msgspec.json.Decoder(Fields)
+_string_decoder = msgspec.json.Decoder(str)
 _PRINTED_ONLY = {"found", "context", "coordinator", "replied", "degraded", "explanation"}
 """Fields in the output of `get` and `scan` that describe the read and not the record."""
-
-
-class LoadedRecord(NamedTuple):
-    """A key with its versions: one, or several siblings."""
-
-    key: str
-    """Bytes that are no text are in it as in the names of files."""
-    versions: tuple[bytes | None, ...]
-    """At least one; None is a version that deletes the key."""
-
-
-class RefusedRecordError(InvalidRequestError):
-    """A record whose key is known and whose content cannot be stored."""
-
-    kind = "usage"
-
-    def __init__(self, key: str, message: str) -> None:
-        super().__init__(message)
-        self.key = key
 
 
 def parse_record(line: bytes, ignored: set[str] | None = None) -> LoadedRecord:
@@ -117,12 +91,13 @@ def parse_record(line: bytes, ignored: set[str] | None = None) -> LoadedRecord:
     """
     key, record = _record_in(line, set() if ignored is None else ignored)
     if record.siblings is None:
-        if record.value is None:
-            raise RefusedRecordError(key, "the record has no value")
+        if record.value == _NULL:
+            hint = "" if "value" in fields_of(line) else _NO_VALUE_HINT
+            raise RefusedRecordError(key, "the record has no value", hint)
         return LoadedRecord(key, (_bytes_in(key, record),))
     if not record.siblings:
         raise RefusedRecordError(key, "the record has an empty list of siblings")
-    if record.value is not None:
+    if record.value != _NULL:
         raise RefusedRecordError(key, "a record cannot have both a value and siblings")
     return LoadedRecord(key, tuple(_version(key, each) for each in record.siblings))
 
@@ -150,48 +125,110 @@ def kept_of(result: GetResult) -> KeptObject | None:
     return KeptObject(dict(siblings[0].version), tuple((*one.dot, one.value) for one in siblings))
 
 
-def _record_in(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
+def decoded(text: bytes | msgspec.Raw, decoder: msgspec.json.Decoder[T]) -> T:
+    """Decode JSON text. Raises `InvalidRequestError`."""
     try:
-        try:
-            record: _RecordLine = _bare_decoder.decode(line)
-        except msgspec.ValidationError:
-            record = _decoder.decode(line)
-            fields = msgspec.json.decode(line, type=dict[str, msgspec.Raw]).keys()
-            ignored.update(fields - _PRINTED_ONLY - {*_RecordLine.__struct_fields__})
+        return decoder.decode(text)
     except UNREADABLE as error:
-        if line == UNCLOSED:
-            raise InvalidRequestError(
-                "the array that starts on this line has no closing ]; records may be missing",
-                hint="check whether the file is truncated; reloading the complete file is safe",
-            ) from error
-        reason = why_unreadable(error, line)
-        mends = [mend for part, mend in _MENDS.items() if part in reason and line[:1] == b"{"]
-        raise InvalidRequestError(
-            f"invalid record: {reason}", hint=mends[0] if mends else _HINT
-        ) from error
-    if record.key is not None:
-        return record.key, record
-    if record.key_base64 is None:
-        told = "invalid record: missing field `key`"
-        raise InvalidRequestError(told, hint=_WITHOUT_KEY)
-    key = _unpacked(record.key_base64, record.key_base64, "key")
-    return key.decode("utf-8", "surrogateescape"), record
+        raise _unreadable(error, bytes(text)) from error
+
+
+def fields_of(text: bytes) -> Fields:
+    """Return the members of a JSON object. Raises `InvalidRequestError`."""
+    return decoded(text, _fields_decoder)
+
+
+def key_text(raw: msgspec.Raw) -> str:
+    """Return a JSON string or number as a key. Raises `InvalidRequestError`."""
+    text = bytes(raw)
+    if text[:1] not in b'"-0123456789':
+        raise InvalidRequestError("invalid record: the key must be a string or a number")
+    return decoded(text, _string_decoder) if text.startswith(b'"') else text.decode()
+
+
+def value_text(raw: bytes | msgspec.Raw) -> str | None:
+    """Return the content of a JSON string, None for null, or the JSON text of anything else.
+
+    Text that spans several lines is compacted into one. Raises `InvalidRequestError`.
+    """
+    text = bytes(raw)
+    if text.startswith(b'"'):
+        return decoded(text, _string_decoder)
+    if text == b"null":
+        return None
+    try:
+        is_multiline = b"\n" in text or b"\r" in text
+        return (msgspec.json.format(text, indent=-1) if is_multiline else text).decode()
+    except UNREADABLE as error:
+        raise _unreadable(error, text) from error
+
+
+def line_too_long() -> InvalidRequestError:
+    """Return the error for a text that `read_lines` replaced with None."""
+    return InvalidRequestError(f"the line is longer than {LINE_BYTES_MAX} bytes")
+
+
+def _unreadable(error: BaseException, text: bytes) -> InvalidRequestError:
+    if text == UNCLOSED:
+        return InvalidRequestError(
+            "the array that starts on this line has no closing ]; records may be missing",
+            hint="check whether the file is truncated; reloading the complete file is safe",
+        )
+    reason = why_unreadable(error, text)
+    hint = ENCODING_HINT if reason.startswith("invalid UTF-8") else _HINT
+    return InvalidRequestError(f"invalid record: {reason}", hint=hint)
+
+
+def _record_in(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
+    unknown: set[str] = set()
+    try:
+        record: _RecordLine = _bare_decoder.decode(line)
+    except UNREADABLE:
+        record = decoded(line, _decoder)
+        unknown = fields_of(line).keys() - _PRINTED_ONLY - {*_RecordLine.__struct_fields__}
+    if record.key != _NULL:
+        key = key_text(record.key)
+    elif record.key_base64 is not None:
+        key_bytes = from_base64(record.key_base64, record.key_base64, "key")
+        key = key_bytes.decode("utf-8", "surrogateescape")
+    else:
+        raise InvalidRequestError("invalid record: missing field `key`", hint=_key_hint(line))
+    ignored.update(unknown)
+    return key, record
+
+
+def _key_hint(line: bytes) -> str:
+    names = list(fields_of(line))
+    spelled = {normalized(name): name for name in names}
+    if "key" in names:
+        return ""  # the key is null
+    if "key" in spelled and "value" in spelled:
+        return f"pass `{command('--key', spelled['key'], '--value', spelled['value'])}`"
+    return (
+        f"name the key's field with --key and optionally the value's with --value (found "
+        f"{shown_names(names)}), or pass `--format map` to store each field as a key"
+    )
 
 
 def _version(key: str, one: _VersionLine) -> bytes | None:
     if one.deleted:
         return None
-    if one.value is None:
+    if one.value == _NULL:
         raise RefusedRecordError(key, "a sibling has no value and is not marked as deleted")
     return _bytes_in(key, one)
 
 
 def _bytes_in(key: str, one: _Content) -> bytes:
-    value = one.value or ""
-    return value.encode() if one.enc == "utf-8" else _unpacked(key, value, "value")
+    value = value_text(one.value) or ""
+    if one.enc == "utf-8":
+        return value.encode()
+    if not bytes(one.value).startswith(b'"'):
+        raise RefusedRecordError(key, "the value is not valid base64")
+    return from_base64(key, value, "value")
 
 
-def _unpacked(key: str, text: str, what: str) -> bytes:
+def from_base64(key: str, text: str, what: str) -> bytes:
+    """Decode the part of a record that `what` names. Raises `RefusedRecordError`."""
     try:
         return base64.b64decode(text, validate=True)
     except ValueError as error:
@@ -210,34 +247,6 @@ def record_document(result: GetResult) -> dict[str, Any]:
     return {**key, "siblings": siblings}
 
 
-def read_lines(stream: IO[bytes], file: str = "-") -> Iterator[Text]:
-    """Every record with the number of its line; None for one that is too long.
-
-    Raises `InvalidRequestError` at once if the whole file is something else; `file`, as it was
-    given, is for the command that mends it.
-    """
-    try:
-        for number, text in json_texts(stream, bytes_max=LINE_BYTES_MAX, whole=True):
-            # One sentence for a whole table, instead of one for each of its lines.
-            if number == 1 and text is not None and _HEADING.match(text):
-                way = _from_table(text.decode(errors="replace"), file)
-                raise InvalidRequestError("the input looks like CSV or TSV, not JSON", hint=way)
-            yield number, text
-    except ForeignEncodingError as error:
-        words = _UNPACKERS[error.encoding].split() + [file] * (file != "-")
-        raise InvalidRequestError(
-            f"the input is {error.encoding}, not UTF-8 text",
-            hint=f"{command(*words)} | kvctl load reads them.",
-        ) from error
-    except UnicodeDecodeError as error:
-        raise InvalidRequestError(f"the input is not valid {error.encoding}") from error
-
-
-def _from_table(heading: str, file: str) -> str:
-    """The command that loads a table."""
-    delimiter = max(",;\t", key=heading.count).replace("\t", r"\t")
-    source = "" if file == "-" else f" < {quoted(file)}"
-    return (
-        f"{command('python3', '-c', _ROWS % delimiter)}{source} | kvctl load takes the first "
-        "column as the key, and the column value, or else the whole row, as the value."
-    )
+def read_lines(stream: IO[bytes]) -> Iterator[Text]:
+    """Yield each JSON text with its line number, or None in place of one that is too long."""
+    return json_texts(stream, bytes_max=LINE_BYTES_MAX, whole=True)

@@ -1,10 +1,8 @@
-"""Files that other programs wrote: loaded, or refused with the command that mends them."""
+"""JSON that other programs wrote is loaded correctly or rejected with a hint that works."""
 
 from __future__ import annotations
 
 import json
-import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -28,7 +26,7 @@ def test_one_record_that_cannot_be_read_is_one_refusal(kvctl: Command, store: Fa
     assert outcome.code == 1
     *refusals, hint, mend, summary = outcome.stderr.splitlines()
     assert hint == 'hint: write each record as {"key": "...", "value": "..."}'
-    assert mend.startswith("hint: iconv -f WINDOWS-1252 -t UTF-8 FILE | kvctl load")
+    assert "--encoding windows-1252" in mend
     assert refusals == [
         "line 2: invalid record: the input is nested too deeply",
         "line 3: invalid record: Expected `object`, got `array`",
@@ -39,38 +37,81 @@ def test_one_record_that_cannot_be_read_is_one_refusal(kvctl: Command, store: Fa
     assert store.objects.keys() == {"a", "pair", "z"}
 
 
+ETCD = '{"header":{"cluster_id":14841639068965178418,"revision":4},"kvs":[%s],"count":2}'
+ETCD_PAIR = '{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ=="}'
+CONSUL = '[{"key":"a","flags":0,"value":"MQ=="}]'
+
+
+def values(store: FakeClient) -> dict[str, str]:
+    return {key: (store.get(key).value or b"").decode() for key in store.objects}
+
+
 @pytest.mark.parametrize(
-    ("content", "records"),
+    ("content", "options", "expected"),
     [
-        ('{"key":"a","value":5}', {"a": "5"}),
-        ('[{"key":5,"value":"a"}]', {"5": "a"}),
+        ('{"key":"a","value":{"n": 3804086584686624768}}', "", {"a": '{"n": 3804086584686624768}'}),
+        ('{"key":"a","value":[\n  1.10,\n  1e400\n]}', "", {"a": "[1.10,1e400]"}),
+        ('{"key":"a","value":false}', "", {"a": "false"}),
         (
-            '[{"id":1,"n":"al"},{"id":2,"n":"bo"}]',
-            {"1": '{"id":1,"n":"al"}', "2": '{"id":2,"n":"bo"}'},
+            '[{"key":1700000000000000001,"value":"x"},{"key":1700000000000000002,"value":"y"}]',
+            "",
+            {"1700000000000000001": "x", "1700000000000000002": "y"},
         ),
-        ("key,value\na,x\nb,y", {"a": "x", "b": "y"}),
-        ("\ufeffname;id\r\nZoë;1\r\n", {"Zoë": '{"name": "Zo\\u00eb", "id": "1"}'}),
-        ("first name\tage\nal\t7", {"al": '{"first name": "al", "age": "7"}'}),
+        ('[{"id":1,"n":1.0},{"id":2}]', "--key id", {"1": '{"id":1,"n":1.0}', "2": '{"id":2}'}),
+        ('{"ID":"a","n":"al"}', "--key id --value n", {"a": "al"}),
+        ('{"a": "1", "b": 2}', "", {"a": "1", "b": "2"}),
+        ('{"key1": "a", "key2": "b"}', "", {"key1": "a", "key2": "b"}),
+        ('{"key": "a", "value": "b"}', "--format map", {"key": "a", "value": "b"}),
+        (ETCD % f'{ETCD_PAIR},{{"key":"Yg=="}}', "", {"a": "1", "b": ""}),
+        ('{"header":{"revision":1}}', "", {}),
+        ('[{"Key":"a","Flags":0,"Value":"MQ==","LockIndex":0}]', "", {"a": "1"}),
     ],
 )
-def test_a_file_of_records_in_another_form_is_refused_with_the_command_that_mends_it(
-    content: str, records: dict[str, str], kvctl: Command, store: FakeClient, tmp_path: Path
+def test_json_in_other_shapes_is_loaded_exactly(
+    content: str, options: str, expected: dict[str, str], kvctl: Command, store: FakeClient
 ) -> None:
-    file = tmp_path / "people"
-    file.write_text(content, encoding="utf-8", newline="")
-    refused = kvctl("load", str(file))
-    assert refused.code in (1, 2)
-    hint = next(line for line in refused.stderr.splitlines() if line.startswith("hint: "))
-    way = hint.removeprefix("hint: ").partition(" | kvctl load ")[0]
-    if way.startswith("jq ") and shutil.which("jq") is None:
-        pytest.skip("jq is not installed")
-    mended = subprocess.run(
-        way.replace(" FILE", f" {file}"), shell=True, capture_output=True, check=True
-    )
-    assert kvctl("load", stdin=mended.stdout).code == 0
-    assert {key: store.get(key).value for key in store.objects} == {
-        key: value.encode() for key, value in records.items()
-    }
+    outcome = kvctl("load", *options.split(), stdin=content.encode())
+    assert outcome.code == 0, outcome.stderr
+    assert values(store) == expected
+
+
+@pytest.mark.parametrize(
+    ("content", "named"),
+    [
+        ('{"kye": "a", "value": "b"}', "'kye'"),
+        ('{"kye": "a", "vlaue": "b"}', "'vlaue'"),
+        ('{"Key": "a", "Value": "b"}', "--key Key --value Value"),
+        ('{"key": "a", "val": "b"}', "--value"),
+        ('{"name": "al"}\n{"name": "bo"}', "--key"),
+        ('[{"name": "al"}]', "--key"),
+        ('["k1","a"]\n["k2","b"]', "invalid record"),
+        ('{"records": [{"key": "a", "value": "b"}]}', "'records'"),
+        ('{"key": true, "value": "b"}', "must be a string or a number"),
+        ('{"key": "a", "value": null}', "no value"),
+        ('{"key": "a", "value": 1234, "enc": "base64"}', "not valid base64"),
+        (ETCD % '{"key":"YQ=="}', "--keys-only"),
+    ],
+)
+def test_json_that_could_be_misread_is_rejected(
+    content: str, named: str, kvctl: Command, store: FakeClient
+) -> None:
+    outcome = kvctl("load", stdin=content.encode())
+    assert (outcome.code, values(store)) == (1, {})
+    assert named in outcome.stderr
+
+
+@pytest.mark.parametrize(
+    ("content", "name", "key"), [(ETCD_PAIR, "etcd", "YQ=="), (CONSUL, "consul", "a")]
+)
+def test_an_export_that_is_also_a_valid_record_is_decoded_only_on_request(
+    content: str, name: str, key: str, kvctl: Command, store: FakeClient
+) -> None:
+    outcome = kvctl("load", stdin=content.encode())
+    assert (outcome.code, values(store)) == (0, {key: "MQ=="})
+    assert f"--format {name}" in outcome.stderr
+    store.objects.clear()
+    assert kvctl("load", "--format", name, stdin=content.encode()).code == 0
+    assert values(store) == {"a": "1"}
 
 
 @pytest.mark.parametrize(
@@ -78,7 +119,6 @@ def test_a_file_of_records_in_another_form_is_refused_with_the_command_that_mend
     [
         (b"\x1f\x8b\x08\0\n", "is compressed with gzip, not UTF-8 text", "gzip -dc "),
         (b"PK\x03\x04\n", "is a zip archive, not UTF-8 text", "unzip -p "),
-        (b"key,value\r\n", "looks like CSV or TSV, not JSON", "python3 -c "),
     ],
 )
 def test_a_file_that_is_no_json_at_all_is_one_sentence_and_the_way_to_load_it(
@@ -92,7 +132,10 @@ def test_a_file_that_is_no_json_at_all_is_one_sentence_and_the_way_to_load_it(
     ):
         told, hint = outcome.stderr.splitlines()
         assert (outcome.code, told) == (2, f"error: the input {what}")
-        assert hint.startswith(f"hint: {way}") and f"{named} | kvctl load" in hint
+        assert (
+            hint.startswith(f"hint: decompress it first: `{way}")
+            and f"{named} | kvctl load" in hint
+        )
     assert store.objects == {}
 
 

@@ -114,13 +114,13 @@ def test_load_names_refused_records_goes_on_and_exits_with_1(
     lines = outcome.stderr.splitlines()
     assert lines[0].startswith("line 3: invalid record")
     assert sorted(lines[1:8]) == [
-        "line 10 (k): the key would have 5 siblings.",
-        "line 4 (down): too few replicas.",
-        "line 5 (big): the value is too large.",
-        "line 6 (none): the record has no value",
-        "line 7 (both): a record cannot have both a value and siblings",
-        "line 8 (bad): the value is not valid base64",
-        f"line 9 (k): the value has {VALUE_BYTES_MAX + 1} bytes.",
+        "line 10: the key would have 5 siblings. (at key 'k')",
+        "line 4: too few replicas. (at key 'down')",
+        "line 5: the value is too large. (at key 'big')",
+        "line 6: the record has no value (at key 'none')",
+        "line 7: a record cannot have both a value and siblings (at key 'both')",
+        "line 8: the value is not valid base64 (at key 'bad')",
+        f"line 9: the value has {VALUE_BYTES_MAX + 1} bytes. (at key 'k')",
     ]
     assert lines[-2].startswith("2 records loaded in") and lines[-2].endswith("8 rejected")
     assert "unknown field 'ttl'" in lines[-1] and "found" not in lines[-1]
@@ -132,26 +132,38 @@ def test_load_names_refused_records_goes_on_and_exits_with_1(
     assert as_json.document.items() >= {"loaded": 1, "refused": 1}.items()
 
 
-@pytest.mark.parametrize("options", [(), ("-o", "json")])
 def test_refusals_beyond_twenty_are_counted_and_not_printed(
-    options: tuple[str, ...], kvctl: Command, store: FakeClient
+    kvctl: Command, store: FakeClient
 ) -> None:
     store.failures["k"] = IndeterminateError("nobody knows.")
-    outcome = kvctl("load", *options, stdin=b"nonsense\n" * 100 + records("k") * 100)
+    outcome = kvctl("load", "-o", "json", stdin=b"nonsense\n" * 100 + records("k") * 100)
     assert outcome.code == 1
-    *named, summary = [line for line in outcome.stderr.splitlines() if "hint: " not in line[:6]]
-    assert len(named) == REFUSALS_NAMED_MAX
-    assert "100 rejected" in summary and summary.endswith("180 errors not shown")
-    few = kvctl("load", *options, stdin=b"nonsense\n" * REFUSALS_NAMED_MAX)
-    assert few.stderr.count("invalid record") == REFUSALS_NAMED_MAX
-    assert "not shown" not in few.stderr
+    assert outcome.stderr.count('{"error"') == REFUSALS_NAMED_MAX
+    assert outcome.document.items() >= {"refused": 100, "indeterminate": 100}.items()
+    assert [problem.partition(":")[0] for problem in outcome.document["problems"]] == [
+        "100 lines (1, 2, 3, 4, 5, ...)",
+        "100 lines (101, 102, 103, 104, 105, ...)",
+    ]
+
+
+def test_each_cause_is_reported_once_with_its_first_lines(
+    kvctl: Command, store: FakeClient, tmp_path: Path
+) -> None:
+    keys = [f"k{number}" for number in range(1, 51)]
+    store.failures.update({key: InvalidRequestError(f"{key} is too large") for key in keys})
+    file = tmp_path / "records.jsonl"  # a file is stored in token order, not line order
+    file.write_bytes(records(*keys) + b'{"key":"x"}\n{"key":"y"}\n')
+    assert [line for line in kvctl("load", str(file)).stderr.splitlines() if "line" in line] == [
+        "2 lines (51, 52): the record has no value (at key 'x')",
+        "50 lines (1, 2, 3, 4, 5, ...): k1 is too large (at key 'k1')",
+    ]
 
 
 def test_a_write_of_unknown_fate_alone_gives_exit_code_4(kvctl: Command, store: FakeClient) -> None:
     store.failures["k"] = IndeterminateError("nobody knows.")
     outcome = kvctl("load", stdin=records("k"))
     assert outcome.code == 4
-    assert "line 1 (k): nobody knows." in outcome.stderr
+    assert "line 1: nobody knows. (at key 'k')" in outcome.stderr
     assert "1 may or may not have been stored" in outcome.stderr
 
 
@@ -190,8 +202,8 @@ def test_load_stops_when_the_nodes_are_there_and_acknowledge_nothing(
 @pytest.mark.parametrize(
     ("refused", "code", "told", "sent"),
     [
-        (b"a", 1, "line 1 (k): 1 of W=2 replicas can be reached.", [b"a"]),
-        (b"b", 4, "line 1 (k): stored only 1 of the record's 3 siblings: 1 of W=2", [b"a", b"b"]),
+        (b"a", 1, "line 1: 1 of W=2 replicas can be reached.", [b"a"]),
+        (b"b", 4, "line 1: stored only 1 of the record's 3 siblings: 1 of W=2", [b"a", b"b"]),
     ],
 )
 def test_siblings_are_restored_by_one_overwrite_and_others_that_join_it(

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, cast
 from kvctl.cli.commands.data.conflicts import merged
 from kvctl.cli.commands.data.records.comparison import NAMED_MAX, Comparison
 from kvctl.client.results import encode_value
+from kvctl.cluster.replicas.records.entries import LoadedRecord
 from kvctl.cluster.replicas.records.loading import Loader, OnRefusal
-from kvctl.cluster.replicas.records.record_lines import LoadedRecord
 from kvctl.experiments.check.targets.store import bytes_of
 from kvctl.experiments.check.targets.store_client import connect_to
 from kvctl.experiments.check.targets.target import Asked
@@ -68,6 +68,9 @@ class Mover(Loader):
         super().__init__(on_refusal, in_flight=in_flight)
         self._merge = merge
         self._sent = Comparison()
+
+    def flush(self, batch: Batch) -> None:
+        """Do nothing: an external store's batch sends each write from a background thread."""
 
     def finish(self, client: Client) -> None:
         """Read everything back. That also tells what became of writes without an answer."""

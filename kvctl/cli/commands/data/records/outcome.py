@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import signal
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import chain, islice
 
 from kvctl.cli.failures import print_error_document
 from kvctl.cli.invocation import Invocation
+from kvctl.cluster.replicas.records.entries import Entry, InputReport
 from kvctl.cluster.replicas.records.loading import Loader
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.output.terminal.streams import print_error
@@ -18,25 +22,28 @@ class Outcome:
 
     def __init__(self, run: Invocation) -> None:
         self._out = run.out
-        self._hints: dict[str, None] = {}
-        """What to do about refused records; said once, at the end."""
+        self.input = InputReport()
 
     def on_refusal(self, number: int, key: str, error: StoreError) -> None:
-        """Name a record that was not stored, or may not have been."""
+        """Print an error document for a failed record. Text output groups failures at the end."""
         if self._out.is_json:
             code = int(exit_code_of(error))
             print_error_document(code, error.kind, error.message, error.hint, line=number, key=key)
-            return
-        print_error(f"line {number}{f' ({key})' if key else ''}: {error.message}")
-        if error.hint:
-            self._hints[error.hint] = None
+
+    def described(self, entries: Iterator[Entry]) -> Iterator[Entry]:
+        """Yield the entries, and print how the input is interpreted as soon as that is known."""
+        first = list(islice(entries, 1))
+        if self.input.description:
+            self._out.note(self.input.description)
+        yield from chain(first, entries)
 
     @contextmanager
     def summed_up(self, loader: Loader) -> Iterator[None]:
         """After the block, print how many records were stored, refused or left in doubt. That is
         so after a failure, too, if the load had got to a record."""
         try:
-            yield
+            with _draining_on_interrupt(loader):
+                yield
         except KeyboardInterrupt:
             self._out.note("interrupted")
             self._sum_up(loader)
@@ -48,13 +55,46 @@ class Outcome:
         self._sum_up(loader)
 
     def _sum_up(self, loader: Loader) -> None:
+        report, problems = self.input, loader.problems.lines()
         if self._out.is_json:
-            self._out.json_line({**loader.counts(), "seconds": round(loader.seconds, 3)})
-        for hint in self._hints:
-            self._out.note(f"hint: {hint}")
+            details = {
+                "format": report.format or None,
+                "header": report.header,
+                "key_column": report.key_column,
+                "value_column": report.value_column,
+                "problems": problems or None,
+            }
+            known = {name: value for name, value in details.items() if value is not None}
+            self._out.json_line({**loader.counts(), "seconds": round(loader.seconds, 3), **known})
+        else:
+            for problem in problems:
+                print_error(problem)
+            for hint in loader.hints:
+                self._out.note(f"hint: {hint}")
         self._out.note(loader.summary())
-        for name in sorted(loader.ignored):
+        for name in sorted(report.ignored_fields):
             self._out.warn(f"ignored unknown field {name!r} in some records")
+        for warning, hint in report.warnings.items():
+            self._out.warn(warning, hint)
+
+
+@contextmanager
+def _draining_on_interrupt(loader: Loader) -> Iterator[None]:
+    """Make the first Ctrl-C wait for the writes in flight. A second one stops immediately."""
+
+    def on_interrupt(*_: object) -> None:
+        if not loader.interrupt():
+            raise KeyboardInterrupt
+
+    is_main = threading.current_thread() is threading.main_thread()
+    if not is_main or signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
+        yield
+        return
+    signal.signal(signal.SIGINT, on_interrupt)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def exit_code(loader: Loader) -> ExitCode:

@@ -1,0 +1,63 @@
+"""The options of `load` that describe its input."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from kvctl.cli.parameters import Between
+from kvctl.cluster.replicas.records.entries import ReadOptions
+from kvctl_node.errors import InvalidRequestError
+
+
+class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """Overrides for what `load` detects from the content."""
+
+    format: Annotated[
+        Literal["auto", "json", "csv", "tsv", "map", "etcd", "consul"],
+        "Input format. `auto`: detect it. `json`: JSON records. `csv`, `tsv`: a table. `map`: a "
+        "JSON object of keys and values. `etcd`, `consul`: that store's base64 JSON export.",
+    ] = "auto"
+    key_name: Annotated[
+        str | None, "--key", "NAME", "Column (name or number) or JSON field that holds the key."
+    ] = None
+    value_name: Annotated[
+        str | None, "--value", "NAME", "Column (name or number) or JSON field that holds the value."
+    ] = None
+    header: Annotated[bool, "Treat the first row of a table as a header."] = False
+    no_header: Annotated[bool, "Treat the first row of a table as data."] = False
+    delimiter: Annotated[
+        str | None, "CHAR", "Character between the cells of a table, or `tab` (default: detected)."
+    ] = None
+    skip_lines: Annotated[int | None, "Number of lines to skip above a table.", Between(0)] = None
+    encoding: Annotated[
+        str | None, "NAME", "Text encoding, such as windows-1252 (default: UTF-8, -16 or -32)."
+    ] = None
+
+    def validated(self) -> ReadOptions:
+        """Return the options for the readers. Raises `InvalidRequestError`."""
+        if self.header and self.no_header:
+            raise InvalidRequestError("--header and --no-header cannot be used together")
+        delimiter = "\t" if self.delimiter in ("tab", r"\t") else self.delimiter
+        if delimiter is not None and (len(delimiter) != 1 or delimiter in '"\r\n'):
+            raise InvalidRequestError(
+                f"invalid delimiter {delimiter!r}",
+                hint="pass `tab`, or one character other than a quote or line break",
+            )
+        try:
+            "a".encode(self.encoding or "utf-8")
+        except (LookupError, UnicodeError) as error:
+            raise InvalidRequestError(
+                f"unknown encoding {self.encoding!r}",
+                hint="use a name such as windows-1252, latin-1 or shift-jis",
+            ) from error
+        return ReadOptions(
+            format=self.format,
+            key=self.key_name,
+            value=self.value_name,
+            header=self.header if self.header or self.no_header else None,
+            delimiter=delimiter,
+            skip_lines=self.skip_lines or 0,
+            encoding=self.encoding,
+        )

@@ -1,0 +1,85 @@
+"""The types that the readers of all input formats share."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from kvctl_node.errors import InvalidRequestError
+
+_SHOWN_CHARS_MAX = 60
+_SHOWN_NAMES_MAX = 10
+_IGNORED_IN_NAMES = re.compile(r"[\s\ufeff\u200b]+")
+
+
+class LoadedRecord(NamedTuple):
+    """A key with its versions: one, or several siblings."""
+
+    key: str
+    """Bytes that are not UTF-8 are represented by surrogate escapes."""
+    versions: tuple[bytes | None, ...]
+    """At least one. None is a tombstone."""
+
+
+class RefusedRecordError(InvalidRequestError):
+    """A record whose key is known and whose content cannot be stored."""
+
+    kind = "usage"
+
+    def __init__(self, key: str, message: str, hint: str = "") -> None:
+        super().__init__(message, hint=hint)
+        self.key = key
+
+
+class Entry(NamedTuple):
+    """One record of the input, or the reason that it was rejected."""
+
+    line: int
+    size: int
+    """Approximate size in the input, in bytes."""
+    record: LoadedRecord | InvalidRequestError
+
+
+class ReadOptions(NamedTuple):
+    """How to read the input. Anything left at its default is detected from the content."""
+
+    format: str = "auto"
+    key: str | None = None
+    value: str | None = None
+    header: bool | None = None
+    delimiter: str | None = None
+    skip_lines: int = 0
+    encoding: str | None = None
+
+
+@dataclass
+class InputReport:
+    """How the input was interpreted. The readers fill this in as they go."""
+
+    format: str = ""
+    description: str = ""
+    """A status line. It is empty for kvctl's own JSON records, which need no interpretation."""
+    header: bool | None = None
+    key_column: int | None = None
+    value_column: int | None = None
+    ignored_fields: set[str] = field(default_factory=set)
+    warnings: dict[str, str] = field(default_factory=dict)
+    """Each warning with its hint."""
+
+
+def normalized(name: str) -> str:
+    """Return a column or field name in a form that ignores case and spaces."""
+    return _IGNORED_IN_NAMES.sub("", name).casefold()
+
+
+def shown(text: str) -> str:
+    """Quote a piece of the input for a message, shortening it if necessary."""
+    return repr(text[:_SHOWN_CHARS_MAX]) + "..." * (len(text) > _SHOWN_CHARS_MAX)
+
+
+def shown_names(names: list[str]) -> str:
+    """Quote the first few of `names` for a message."""
+    return ", ".join(map(shown, names[:_SHOWN_NAMES_MAX])) + ", ..." * (
+        len(names) > _SHOWN_NAMES_MAX
+    )

@@ -1,0 +1,147 @@
+"""CSV and TSV: a table is loaded correctly or rejected with its cause, and dumps round-trip."""
+
+from __future__ import annotations
+
+import csv
+import io
+from itertools import chain, islice, repeat
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvctl.client import GetResult
+from kvctl.cluster.replicas.records.csv_dump import dump_row, header_row
+from kvctl.cluster.replicas.records.entries import InputReport, ReadOptions
+from kvctl.cluster.replicas.records.formats import read_entries
+from kvctl.cluster.replicas.records.record_lines import record_document
+from kvctl_node.causality.siblings import encode_object
+from tests.cli.cli_run import Command
+from tests.cli.fake_client import FakeClient, stored
+
+COLORS = {"c1": "red", "c2": "grün"}
+TRICKY_TEXT = st.text("'=+-@\t\r\n \",;1a\0\ufeff", min_size=1, max_size=6)
+
+
+def values(store: FakeClient) -> dict[str, str]:
+    return {key: (store.get(key).value or b"").decode() for key in store.objects}
+
+
+@pytest.mark.parametrize(
+    ("content", "options"),
+    [
+        ("c1,red\nc2,grün\n", ""),
+        (",key,value\n0,c1,red\n1,c2,grün\n", ""),
+        ("value,key\nred,c1\ngrün,c2", ""),
+        ("\ufeffKey,Value\r\nc1,red\r\nc2,grün\r\n", ""),
+        ('key, value\nc1, red\nc2, "grün"\n', ""),
+        ("key , value\nc1  , red\nc2  , grün\n", ""),
+        ("sep=;\nkey;value\nc1;red\nc2;grün\n", ""),
+        ("\nkey,value\n\nc1,red\n,\nc2,grün\n\n", ""),
+        ("key\tvalue\rc1\tred\rc2\tgrün\r", ""),
+        ("Colors,\n,\nkey,value,\nc1,red,\nc2,grün,\n", ""),
+        ("Colors, 2024\nkey,value\nc1,red\nc2,grün\n", "--skip-lines 1"),
+        ("id,n,Color Name\nc1,1,red\nc2,2,grün\n", "--key ID --value colorname"),
+        ("id,color\nc1,red\nc2,grün\n", "--header"),
+        ("red:x:c1\ngrün:y:c2\n", "--no-header --key 3 --value 1 --delimiter :"),
+    ],
+)
+def test_variations_of_a_table_load_the_same_records(
+    content: str, options: str, kvctl: Command, store: FakeClient
+) -> None:
+    outcome = kvctl("load", *options.split(), stdin=content.encode())
+    assert outcome.code == 0, outcome.stderr
+    assert values(store) == COLORS
+
+
+def test_an_encoding_is_detected_or_requested(kvctl: Command, store: FakeClient) -> None:
+    text = "key,value\nc1,red\nc2,grün\n"
+    outcome = kvctl("load", stdin=text.encode("cp1252"))
+    assert (outcome.code, values(store)) == (1, {"c1": "red"})
+    assert "line 3: invalid UTF-8" in outcome.stderr and "--encoding" in outcome.stderr
+    for encoding, options in (("cp1252", ["--encoding", "windows-1252"]), ("utf-16", [])):
+        store.objects.clear()
+        assert kvctl("load", *options, stdin=text.encode(encoding)).code == 0
+        assert values(store) == COLORS
+
+
+def test_the_columns_and_header_are_reported(kvctl: Command, store: FakeClient) -> None:
+    outcome = kvctl("load", "-o", "json", stdin=b",key,value,note\n0,p1,red,x\n")
+    layout = {"format": "csv", "header": True, "key_column": 2, "value_column": 3}
+    assert outcome.document.items() >= layout.items()
+    assert "key is column 2 ('key')" in outcome.stderr and "ignoring 'note'" in outcome.stderr
+    assert "no header" in kvctl("load", stdin=b"c1,red\nc2,green\n").stderr
+
+
+def test_without_a_value_column_the_row_is_stored_as_json(
+    kvctl: Command, store: FakeClient
+) -> None:
+    assert kvctl("load", "--key", "id", stdin=b"name;id\nal;007\n").code == 0
+    assert values(store) == {"007": '{"name":"al","id":"007"}'}
+
+
+@pytest.mark.parametrize(
+    ("content", "options", "named"),
+    [
+        ("name,color\nal,red\n", "", "--no-header"),
+        ("0,1\n5,red\n", "", "--no-header"),
+        ("foo,value\nbar,value\n", "", "--no-header"),
+        ("id,name\n1,al\n", "--key 1", "--header"),
+        ("a,b\nkey,value\n", "", "--skip-lines 1"),
+        ("key,Key,value\na,b,c\n", "", "--key"),
+        ("key,n,n\na,b,c\n", "", "--value"),
+        ("id,name\n1,al\n", "--key di", "'id', 'name'"),
+        ("a;1,5\n", "--no-header", "--delimiter"),
+        ("a,b,c\n", "--no-header", "--key"),
+        ("key,value\n", "--encoding hex", "unknown encoding"),
+        ("key,value\n", "--delimiter ab", "invalid delimiter"),
+    ],
+)
+def test_an_ambiguous_table_stores_nothing_and_names_the_option(
+    content: str, options: str, named: str, kvctl: Command, store: FakeClient
+) -> None:
+    outcome = kvctl("load", *options.split(), stdin=content.encode())
+    assert (outcome.code, values(store)) == (2, {})
+    assert named in outcome.stderr
+
+
+def test_malformed_rows_are_rejected_with_their_line_numbers(
+    kvctl: Command, store: FakeClient
+) -> None:
+    content = b'key,value\na,"1\n2"\nb,1,5\nc\n,x\nkey,value\nd,"x"y\ne,\nf,"open\ng,1\n'
+    outcome = kvctl("load", "-o", "json", stdin=content)
+    assert (outcome.code, values(store)) == (1, {"a": "1\n2", "e": ""})
+    assert outcome.document["problems"] == [
+        "line 4: too many cells: expected 2, found 3 (at key 'b')",
+        "line 5: too few cells: expected 2, found 1 (at key 'c')",
+        "line 6: the key cell is empty",
+        "line 7: the row repeats the header",
+        "line 8: invalid quoting",
+        "line 10: invalid quoting; the rest of the input was not loaded",
+    ]
+
+
+def test_a_table_is_streamed_and_may_have_large_cells() -> None:
+    endless = chain([b"key,value\n"], repeat(b"k," + b"x" * 200_000 + b"\n"))
+    entries = islice(read_entries(endless, ReadOptions(), InputReport()), 3)
+    assert [entry.record for entry in entries] == [("k", (b"x" * 200_000,))] * 3
+
+
+@given(TRICKY_TEXT, st.lists(TRICKY_TEXT.map(str.encode) | st.binary(), min_size=1, max_size=2))
+def test_a_dumped_row_round_trips_and_has_no_formula(key: str, versions: list[bytes]) -> None:
+    result = GetResult(key.encode(), encode_object(stored(*versions)), cluster_id="c")
+    row = dump_row(record_document(result))
+    [entry] = read_entries(iter([header_row(), row]), ReadOptions(), InputReport())
+    assert entry.record == (key, tuple(versions))
+    for cell in next(csv.reader(io.StringIO(row.decode(), newline=""))):
+        assert cell.removeprefix("-").isdigit() or not cell.startswith(tuple("=+-@\t\r"))
+
+
+def test_only_a_dump_has_its_apostrophes_removed(kvctl: Command, store: FakeClient) -> None:
+    store.put("sum", "=1+1")
+    dumped = kvctl("dump", "--format", "csv").stdout
+    assert dumped == b"key,value,enc\nsum,'=1+1,utf-8\n"
+    store.objects.clear()
+    kvctl("load", stdin=dumped)
+    kvctl("load", stdin=b"key,value\nother,'=1+1\n")
+    assert values(store) == {"sum": "=1+1", "other": "'=1+1"}

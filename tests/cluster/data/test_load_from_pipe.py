@@ -1,0 +1,58 @@
+"""`load` stores what a slow pipe has delivered, and its count is accurate after Ctrl-C."""
+
+from __future__ import annotations
+
+import json
+import signal
+import subprocess
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.replicas.records.entries import Entry, LoadedRecord
+from kvctl.cluster.replicas.records.loading import Loader
+from tests.cluster.command_process import start_kvctl
+
+Eventually = Callable[[Callable[[], object]], None]
+
+
+@pytest.mark.parametrize(
+    ("prefix", "header", "row"),
+    [("json:", "", '{"key":"json:%d","value":"x"}\n'), ("csv:", "key,value\n", "csv:%d,x\n")],
+)
+def test_records_are_stored_while_the_pipe_stays_open(
+    prefix: str, header: str, row: str, two_nodes: Cluster, eventually: Eventually
+) -> None:
+    client = two_nodes.client()
+    with start_kvctl(two_nodes.home, "load", "-o", "json", stdin=subprocess.PIPE) as load:
+        assert load.stdin is not None and load.stdout is not None
+        load.stdin.write(header + "".join(row % number for number in range(50)))
+        load.stdin.flush()
+        eventually(lambda: len(list(client.scan(prefix))) == 50)
+        load.send_signal(signal.SIGINT)
+        assert load.wait(timeout=30) == 130
+        assert json.loads(load.stdout.read())["loaded"] == 50
+
+
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_an_interrupted_load_accounts_for_every_write(
+    is_repeated: bool, two_nodes: Cluster
+) -> None:
+    client, prefix = two_nodes.client(), f"interrupted:{is_repeated}:"
+    loader = Loader(lambda *_: None, in_flight=64)
+
+    def entries() -> Iterator[Entry]:
+        for number in range(200):
+            if number == 100:
+                assert loader.interrupt()
+                if is_repeated:
+                    assert not loader.interrupt()
+                    raise KeyboardInterrupt
+            yield Entry(number, 0, LoadedRecord(f"{prefix}{number}", (b"x",)))
+
+    with pytest.raises(KeyboardInterrupt):
+        loader.load(client, entries(), lambda _: None)
+    assert loader.loaded + loader.indeterminate == 100
+    assert bool(loader.indeterminate) == is_repeated
+    assert loader.loaded <= len(list(client.scan(prefix))) <= 100
