@@ -1,13 +1,14 @@
-"""Make the README's pictures again, from a real cluster: `python -m tests.tui.make_pictures`.
+"""Regenerate the README's screenshots: `python -m tests.tui.make_pictures`.
 
-Five nodes, some keys, two siblings, and one node killed: then the dashboard is opened on it without
-a terminal, and its screens are written as SVG to `tests/tui/pictures`.
+`overview.svg` shows the dashboard on a real, healthy five-node cluster. `lab.svg` shows the lab
+with messages in flight. Both apps run headless, and the files go to `tests/tui/pictures`.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -18,65 +19,84 @@ from kvctl.dashboard.tui.lookups import Lookups
 from kvctl.dashboard.view.feeds.live_feed import LiveFeed
 from kvctl.dashboard.view.feeds.process_lookup import ProcessLookup
 from kvctl.dashboard.view.picture.state import ClusterView
+from kvctl.lab.screen.lab_app import LabApp
+from kvctl.lab.steps.run import Run
 
 PICTURES = Path(__file__).parent / "pictures"
 SIZE = (120, 35)
+LAB_SIZE = (120, 30)
 PATIENCE_S = 20.0
-SETTLING_S = 8.0
-"""Long enough for heartbeats to have a history and for the dead node to be down everywhere."""
+SETTLING_S = 12.0
+"""Long enough to fill the heartbeat plots."""
+LAB_STEPS = (
+    "put cart apples --via n1",
+    "deliver n1>n2 put cart",
+    "put cart bread --blind --via n3",
+    "get cart --via n2",
+)
 
 
 def prepare(cluster: kvctl.Cluster) -> None:
-    """Something to see: keys, a conflict, a dead node with hints waiting for it."""
+    """Store some keys."""
     with cluster.client() as client:
         for number in range(300):
             client.put(f"user:{number}", f"value {number}")
-        for color in ("red", "blue"):
-            client.put("color", color, blind=True)
-        cluster.kill("n4")
-        for number in range(120):
-            client.put(f"order:{number}", "pending")
 
 
 def work(cluster: kvctl.Cluster) -> None:
-    """What a client does while the dashboard watches: some of it must do without the dead node."""
+    """Send enough requests to fill the recent requests pane."""
     with cluster.client() as client:
         for number in range(5):
             client.put(f"order:{number}", "paid")
             client.get(f"user:{number}")
-        client.get("color")
-        client.get("nothing")
+            time.sleep(0.4)
         client.put("cart:7", "apple")
 
 
-async def take(app: KvctlApp, cluster: kvctl.Cluster) -> None:
-    """Open the dashboard and write its screens."""
-    async with app.run_test(size=SIZE) as pilot:
+def save(app: KvctlApp, name: str) -> None:
+    """Write the app's current screen to `NAME.svg`."""
+    svg = without_outside_fonts(app.export_screenshot())
+    (PICTURES / f"{name}.svg").write_text(svg, encoding="utf-8")
+    print(f"{name}.svg")
+
+
+async def take_overview(app: KvctlApp, cluster: kvctl.Cluster) -> None:
+    """Open the dashboard and save its overview page."""
+    async with app.run_test(size=SIZE):
         await wait_for(app, lambda view: len(view.nodes) == 5)
         await asyncio.sleep(SETTLING_S)
         await asyncio.to_thread(work, cluster)
-        for key, name in (("1", "overview"), ("3", "conflicts"), ("4", "hints"), ("6", "timeline")):
-            await pilot.press(key)
-            await asyncio.sleep(2.0)
-            svg = without_outside_fonts(app.export_screenshot(title="kvctl dashboard"))
-            (PICTURES / f"{name}.svg").write_text(svg, encoding="utf-8")
-            print(f"{name}.svg")
+        await asyncio.sleep(2.0)
+        save(app, "overview")
+
+
+async def take_lab() -> None:
+    """Open the lab, run `LAB_STEPS` and save the screen."""
+    app = LabApp(Run())
+    async with app.run_test(size=LAB_SIZE) as pilot:
+        await app.load_rest()
+        for step in LAB_STEPS:
+            app.take_step(step)
+        await pilot.pause(1.0)
+        save(app, "lab")
 
 
 async def wait_for(app: KvctlApp, condition: Callable[[ClusterView], bool]) -> None:
-    """Until the model is so; raises `TimeoutError`."""
+    """Wait until the app's view meets `condition`, or raise `TimeoutError`."""
     async with asyncio.timeout(PATIENCE_S):
         while not condition(app.view):
             await asyncio.sleep(0.1)
 
 
 def main() -> None:
-    """Make all pictures."""
+    """Write both screenshots."""
     PICTURES.mkdir(exist_ok=True)
+    os.environ["COLORTERM"] = "truecolor"
+    os.environ.pop("NO_COLOR", None)
+    asyncio.run(take_lab())
     with kvctl.Cluster(nodes=5) as cluster:
         prepare(cluster)
         os.environ["KVCTL_HOME"] = str(cluster.home)
-        os.environ["COLORTERM"] = "truecolor"
         feed = LiveFeed(cluster.name, clock=wall_clock_ms, look_up=ProcessLookup(cluster.name))
         app = KvctlApp(
             feed,
@@ -84,7 +104,7 @@ def main() -> None:
             open_cluster=lambda: cluster,
             open_lookups=lambda: Lookups(cluster),
         )
-        asyncio.run(take(app, cluster))
+        asyncio.run(take_overview(app, cluster))
 
 
 if __name__ == "__main__":
