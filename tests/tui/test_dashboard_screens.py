@@ -87,10 +87,10 @@ def test_ascii_means_ascii_and_the_ring_is_drawn_with_the_signs_of_the_owners(
             if key in "3567":
                 await dashboard.look_up()
             if key == "D":
-                await dashboard.until(lambda: "to agree" in dashboard.text)
+                await dashboard.until(lambda: "to confirm" in dashboard.text)
             assert dashboard.text.isascii(), [one for one in dashboard.lines if not one.isascii()]
         await dashboard.press("escape", "ctrl+p")
-        await dashboard.until(lambda: "change the quorum, live" in dashboard.text)
+        await dashboard.until(lambda: "change R, W or the quorum mode" in dashboard.text)
         assert dashboard.text.isascii()
 
     run_dashboard(scenario, *broken_cluster(), ascii=True, reader=tree(CART, GONE))
@@ -114,7 +114,7 @@ def test_the_picture_follows_the_cluster_and_is_painted_only_if_something_change
         await dashboard.tell(*told)
         assert not pane.picture.inside.lines and pane.picture.marked is None
         assert "user:1" in dashboard.text, "the list still has it"
-        assert "n1,n2 still run kvctl 0.2.0." in dashboard.notice
+        assert "n1,n2 still run kvctl 0.2.0" in dashboard.notice
         assert "kvctl restart --all" in dashboard.notice
         assert dashboard.text.count("●U v0.2.0") == 2
         await dashboard.press("question_mark")
@@ -122,11 +122,11 @@ def test_the_picture_follows_the_cluster_and_is_painted_only_if_something_change
         await dashboard.press("escape")
         await dashboard.tell(*(answered(one, now_ms[0] + 1) for one in ("n1", "n2")))
         assert "v0.2.0" not in dashboard.text
-        assert "no node runs another version" in dashboard.notice
+        assert "no nodes are running a version other than" in dashboard.notice
 
-        await dashboard.play(("K", ("kill", "n1"), "was killed"))
+        await dashboard.play(("K", ("kill", "n1"), "killed n1"))
         await dashboard.tell(cluster_seen(cluster_id="b"), *all_up()[1:])
-        assert "this is a new cluster demo" in dashboard.notice
+        assert "cluster 'demo' was recreated" in dashboard.notice
         assert "user:1" not in dashboard.text
         await dashboard.play(("U", None, "nothing to undo"))
 
@@ -141,8 +141,8 @@ def test_the_header_says_what_is_known_and_which_ranges_cannot_be_written() -> N
     told: list[Observation] = []
     for more, words in (
         ([], "no ring yet"),
-        ([cluster_seen(w=3, mode="strict")], "asking the nodes"),
-        (up, "64 full"),
+        ([cluster_seen(w=3, mode="strict")], "polling nodes"),
+        (up, "64 ok"),
         ([silent("n1", NOW_MS)], " no write quorum"),
         (down, "STOPPED 7.0s"),
     ):

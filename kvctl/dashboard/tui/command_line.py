@@ -32,7 +32,7 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Meaning
     try:
         words = words_of(text)
     except ValueError as error:
-        raise InvalidRequestError("unmatched quotation mark") from error
+        raise InvalidRequestError("unterminated quoted string") from error
     if words and words[0] == "kvctl":
         words = _without_cluster(words[1:], view)
     if not words:

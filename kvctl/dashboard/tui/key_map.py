@@ -42,7 +42,7 @@ GLOBAL_KEYS = (
 TWO_LINES_HEIGHT = 22
 """From this height, a screen has two lines of keys."""
 REPLAY_KEYS = (
-    Key("left/right", "back/forth"),
+    Key("left/right", "seek"),
     Key("< >", "speed", "speed({})"),
     Key("space", "pause"),
 )
@@ -61,10 +61,10 @@ BINDINGS: list[BindingType] = [
     *(Binding(key, f"show_page('{name}')", name, show=False) for key, name in PAGES.items()),
     *bindings_of((*GLOBAL_KEYS, *REPLAY_KEYS)),
     Binding("ctrl+c", "interrupt", "quit", show=False, priority=True),
-    Binding("w", "walk", "walk a key", show=False, priority=True),
-    Binding("c", "quorum", "change R, W, mode", show=False, priority=True),
-    Binding("n", "go_on", "next page of a story", show=False),
-    Binding("ctrl+z", "suspend_process", "to the shell", show=False),
+    Binding("w", "walk", "locate a key", show=False, priority=True),
+    Binding("c", "quorum", "change quorum settings", show=False, priority=True),
+    Binding("n", "go_on", "continue the demo", show=False),
+    Binding("ctrl+z", "suspend_process", "suspend", show=False),
     # They have priority over pages and tables, and are active only in a replay.
     Binding("left,comma", "seek(-1)", "back", show=False, priority=True),
     Binding("right,full_stop", "seek(1)", "forward", show=False, priority=True),

@@ -41,7 +41,7 @@ def test_every_key_works_by_itself_and_by_a_click_on_its_name() -> None:
         await dashboard.until(lambda: isinstance(dashboard.app.screen, HelpDialog))
         assert "hints: " in dashboard.text
         await dashboard.press("escape", "2", "question_mark")
-        assert "nodes: every node" in dashboard.text
+        assert "nodes: node status" in dashboard.text
         await click("K          kill", "#help")
         await dashboard.until(lambda: dashboard.cluster.calls == [("kill", "n1")])
 
@@ -49,7 +49,7 @@ def test_every_key_works_by_itself_and_by_a_click_on_its_name() -> None:
 
 
 def test_help_and_a_wide_screen_name_every_key_and_mark() -> None:
-    signs = help_text(OverviewPage()).plain.partition("Signs")[2]
+    signs = help_text(OverviewPage()).plain.partition("Legend")[2]
     assert all(f"  {sign}" in signs for sign, _ in MARKS.values())
     keys = keys_for(ConflictsPage(), can_act=True)
     lines = keys_lines(tuple(PAGES.items()), "conflicts", keys, (200, 60))
@@ -103,7 +103,7 @@ def test_a_filter_belongs_to_its_page_and_escape_goes_back_step_by_step() -> Non
             await dashboard.press(page, "slash")
             await dashboard.type("zebra")
             line = dashboard.app.page.query_one(name, FixedTable).render_line(1)
-            assert line.text.strip() == "nothing matches zebra"
+            assert line.text.strip() == "no matches for 'zebra'"
             await dashboard.press("escape")
 
         await dashboard.press("2", "w")
@@ -111,7 +111,7 @@ def test_a_filter_belongs_to_its_page_and_escape_goes_back_step_by_step() -> Non
         ring = dashboard.app.view.ring
         assert ring is not None
         partition = ring.partition_of(b"user:42")
-        assert f"partition {partition}" in dashboard.text
+        assert f"range {partition}" in dashboard.text
         for number, owner in enumerate(ring.owners[partition], 1):
             assert f"{owner}({number})" in dashboard.text
         await dashboard.press("2", "down", "4", "escape")
@@ -137,9 +137,9 @@ def test_what_was_watched_can_be_recorded_and_replayed(tmp_path: Path) -> None:
 
     async def replay(dashboard: Dashboard) -> None:
         for page, words in (
-            ("3", "has no scan for siblings"),
-            ("5", "a recording has no trees"),
-            ("7", "a recording has no logs"),
+            ("3", "no sibling data recorded"),
+            ("5", "Merkle trees are not recorded"),
+            ("7", "logs are not recorded"),
         ):
             await dashboard.press("right", page)
             assert words in dashboard.text
@@ -151,7 +151,7 @@ def test_what_was_watched_can_be_recorded_and_replayed(tmp_path: Path) -> None:
         feed.seek(BEGAN_MS + 58_000)
         await dashboard.press("right")
         assert "1:00/1:00" in dashboard.header and "○D down" in dashboard.text
-        await dashboard.play(*((key, None, "a replay is read-only") for key in "KU"))
+        await dashboard.play(*((key, None, "disabled during a replay") for key in "KU"))
 
     feed = ReplayFeed(read_recording(path), clock=lambda: 0)
     run_dashboard(replay, feed=feed, read_only=True)

@@ -61,7 +61,7 @@ def test_only_what_is_changed_is_changed() -> None:
             if keys.startswith("paste:"):
                 dashboard.app.post_message(Paste(keys.removeprefix("paste:")))
                 await dashboard.pilot.pause()
-                assert ("cannot be edited here" in dashboard.text) == (after == ""), name
+                assert ("cannot insert text" in dashboard.text) == (after == ""), name
             else:
                 await dashboard.press(*keys.split())
             assert flaws(dashboard.lines, 120) == []
@@ -70,15 +70,15 @@ def test_only_what_is_changed_is_changed() -> None:
             assert dashboard.cluster.calls.pop()[-1] == after.encode(), name
 
         await dashboard.press("e")
-        assert "\\\\ is a backslash" in dashboard.text
+        assert "Type \\\\ for a backslash" in dashboard.text
         await dashboard.press("backslash", "ctrl+s")
         assert isinstance(dashboard.app.screen, EditDialog)
-        assert "is not a code" in dashboard.text and dashboard.cluster.calls == []
+        assert "invalid escape sequence" in dashboard.text and dashboard.cluster.calls == []
 
     run_dashboard(scenario, *busy_cluster())
 
 
 @pytest.mark.parametrize("form", ["\\", "\\q", "\\x1", "\\u12", "\\Uffffffff", "\\ud800", "a\\\nb"])
 def test_half_a_code_means_nothing(form: str) -> None:
-    with pytest.raises(WrittenFormError, match="is not a code"):
+    with pytest.raises(WrittenFormError, match="invalid escape sequence"):
         meant(form)

@@ -21,14 +21,16 @@ def test_enter_shows_what_can_be_done_and_a_letter_or_a_click_does_it() -> None:
         for key, node in (("j", "n2"), ("G", "n5"), ("k", "n4"), ("g", "n1")):
             await dashboard.press(key)
             assert table.cursor_key == node, "letters move as arrows do"
-        assert dashboard.notice == "k moves up now, as j moves down; K kills."
-        await dashboard.play(*((key, None, f"{key} is ") for key in "xurpah"))
+        assert (
+            dashboard.notice == "k has been remapped to move the cursor up; press K to kill a node"
+        )
+        await dashboard.play(*((key, None, f"{key} has been remapped") for key in "xurpah"))
 
         await dashboard.press("j", "enter")
-        assert "K    kill it                         kvctl kill n2" in dashboard.text
-        await dashboard.play(("K", ("kill", "n2"), "n2 was killed"))
+        assert "K    kill n2                         kvctl kill n2" in dashboard.text
+        await dashboard.play(("K", ("kill", "n2"), "killed n2"))
         await dashboard.press("enter")
-        assert "start it" in dashboard.text and "kill it" not in dashboard.text
+        assert "R    start n2" in dashboard.text and "K    kill n2" not in dashboard.text
         await dashboard.press("j", "k", "enter")
         assert (dashboard.app.page.NAME, dashboard.app.page.selected_node) == ("nodes", "n2")
         await dashboard.press("enter")
@@ -37,9 +39,9 @@ def test_enter_shows_what_can_be_done_and_a_letter_or_a_click_does_it() -> None:
         await dashboard.press("3")
         await dashboard.look_up()
         await dashboard.press("enter", "t")
-        await dashboard.until(lambda: "drops  n2:2  b" in dashboard.text)
+        await dashboard.until(lambda: "drop  n2:2  b" in dashboard.text)
         await dashboard.press("escape", "4")
-        await dashboard.play(("enter f", ("push_hints", "n4"), "12 hints to push"))
+        await dashboard.play(("enter f", ("push_hints", "n4"), "12 hints pending"))
 
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
@@ -68,12 +70,12 @@ def test_enter_shows_what_a_row_has_cut_and_who_only_watches_is_offered_only_wha
         await dashboard.press("enter", *"jjjjjjjjjjjj")
         assert "word89" in dashboard.text
         await dashboard.press("escape", "1", "enter")
-        assert "its log" in dashboard.text
-        assert "kill it" not in dashboard.text and "remove it" not in dashboard.text
+        assert "show the log of n1" in dashboard.text
+        assert "kill n1" not in dashboard.text and "decommission" not in dashboard.text
         await dashboard.press("escape", "tab", "tab", "enter")
-        assert "n4 keeps it for n3." in dashboard.text
+        assert "n4 was the fallback node for n3." in dashboard.text
         await dashboard.press("w")
-        assert "partition " in dashboard.text
+        assert "range " in dashboard.text
 
     run_dashboard(scenario, *busy_cluster(), reader=reader, size=(80, 24), read_only=True)
 
@@ -91,7 +93,7 @@ def test_a_cursor_stays_where_it_was_put_and_says_when_it_moved_by_itself() -> N
         await dashboard.press("2", "1", "G", "slash")
         await dashboard.type("up")
         await dashboard.tell(silent("n5", NOW_MS, ProcessWord.PAUSED))
-        await dashboard.play(("K", None, "the cursor moved by itself, to n4: press again."))
+        await dashboard.play(("K", None, "the selection moved to n4  press the key again"))
         await dashboard.press("K")
         assert "kvctl kill n4" in dashboard.text, "with two nodes away, it asks"
         await dashboard.press("n", "slash")
@@ -100,6 +102,6 @@ def test_a_cursor_stays_where_it_was_put_and_says_when_it_moved_by_itself() -> N
         assert "kvctl kill n1" in dashboard.text, "who filters for a node means it"
         await dashboard.press("n", "6")
         await dashboard.tell(event("n2", 7, "member_down", at_ms=NOW_MS, member="n3"))
-        await dashboard.play(("K", None, "the cursor moved by itself, to n3"))
+        await dashboard.play(("K", None, "the selection moved to n3"))
 
     run_dashboard(scenario, *all_up(), event("n1", 7, "was_stalled", at_ms=NOW_MS, stalled_ms=1))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from textual.widgets import Static
 
 from kvctl.dashboard.tui.dialogs.partition_dialog import PartitionDialog, PlanPane
@@ -40,14 +42,14 @@ def test_a_partition_is_planned_by_keys_or_mouse_and_cut_by_enter() -> None:
 
         # The preview follows the cluster, and a cut that takes quorums away asks again.
         await dashboard.press("X", "i")
-        assert "n2,n3,n4,n5: writes everywhere" in preview()
+        assert "n2,n3,n4,n5 can read and write all keys" in preview()
         await dashboard.tell(silent("n5", BEGAN_MS + 2900))
-        assert "n2,n3,n4: writes everywhere" in preview()
+        assert "n2,n3,n4 can write all keys" in preview()
         strict = {"n": 3, "r": 2, "w": 3, "mode": "strict"}
         await dashboard.tell(answered("n1", BEGAN_MS + 2950, quorum=strict))
-        assert "0 without write quorum" not in preview()
+        assert re.search(r" [1-9]\d* with no write quorum", preview())
         await dashboard.press("enter")
-        assert "without a write quorum" in dashboard.text
-        await dashboard.play(("enter", None, "not done"))
+        assert "would have no write quorum" in dashboard.text
+        await dashboard.play(("enter", None, "canceled"))
 
     run_dashboard(scenario, *busy_cluster())

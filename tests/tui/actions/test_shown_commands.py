@@ -156,15 +156,15 @@ def test_no_command_is_shown_that_no_shell_can_pass() -> None:
 @pytest.mark.parametrize(
     ("line", "refusal"),
     [
-        ("kvctl -c other kill n1", "watches demo"),
-        ("scan user:", "scan works in a shell only"),
+        ("kvctl -c other kill n1", "only run commands on cluster 'demo'"),
+        ("scan user:", "`scan` is not available in the dashboard"),
         ("put k -", "standard input"),
-        ("put k", "used in another way"),
-        ("config set r=x", "used in another way"),
-        ("node rm n1,n2", "used in another way"),
-        ("merkle n1 n1", "used in another way"),
-        ("kill n9", "there is no node 'n9'"),
-        ("kill 'n1", "a quotation mark is missing"),
+        ("put k", "invalid arguments"),
+        ("config set r=x", "invalid arguments"),
+        ("node rm n1,n2", "invalid arguments"),
+        ("merkle n1 n1", "invalid arguments"),
+        ("kill n9", "unknown node 'n9'"),
+        ("kill 'n1", "unterminated quoted string"),
     ],
 )
 def test_what_cannot_be_done_behind_the_colon_is_said(line: str, refusal: str) -> None:
@@ -200,7 +200,7 @@ def test_commands_on_the_screen_are_whole_and_name_the_cluster_that_was_named() 
         dashboard.app.screen.query_one("Input", Input).value = "handoff"
         await dashboard.until(lambda: COMMANDS["handoff"].usage in dashboard.text)
         await dashboard.press("escape")
-        for length, told in ((30, "acknowledged"), (60, "its command is longer than a line")):
+        for length, told in ((30, "acknowledged"), (60, "command too long to show")):
             dashboard.app.run_command(f"put {'k' * length} {'v' * length}")
             await dashboard.until(lambda told=told: told in dashboard.notice)
             is_whole = f"[kvctl put {'k' * length} {'v' * length}]" in dashboard.lines

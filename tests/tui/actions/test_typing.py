@@ -87,7 +87,7 @@ def test_above_a_dialog_text_presses_no_key_and_ctrl_c_leaves(
             if before == "question":
                 await dashboard.press("colon")
                 await dashboard.type("pause n1,n2")
-                assert "y does it  n leaves everything as it is" in dashboard.text
+                assert "y confirm  n cancel" in dashboard.text
             else:
                 await dashboard.press(before)
             assert isinstance(app.screen, Dialog)
@@ -109,7 +109,7 @@ def test_above_a_dialog_text_presses_no_key_and_ctrl_c_leaves(
         dashboard.cluster.gate = threading.Event()
         await dashboard.press("A", "colon")
         dashboard.cluster.gate.set()
-        await dashboard.until(lambda: "under way" not in dashboard.notice)
+        await dashboard.until(lambda: "in progress" not in dashboard.notice)
         await dashboard.press("y", "enter")
         await dashboard.until(lambda: isinstance(app.screen, ConfirmDialog))
         assert dashboard.cluster.calls == [("plan", "")]

@@ -104,13 +104,13 @@ def test_a_page_shows_the_live_cluster_and_changes_nothing(
             assert server.tabs()
             await browser.evaluate("document.querySelector('textarea').focus()")
             await browser.press("K")
-            await browser.until(lambda text: "this dashboard is read-only." in text)
+            await browser.until(lambda text: "this dashboard is read-only" in text)
             cluster.client().put("from-a-terminal", b"1")
             await browser.until(lambda text: "put from-a-terminal" in text)
             await browser.press("6")
             await browser.until(AN_EVENT.search)
             await browser.press("s")
-            await browser.until(lambda text: "in a terminal only" in text)
+            await browser.until(lambda text: "cannot save files" in text)
             await browser.open("about:blank")
             await browser.until(lambda _: not server.tabs())
             asked = [urlsplit(one).hostname for one in browser.requested if "://" in one]
@@ -163,7 +163,7 @@ def test_other_pages_and_other_names_for_this_machine_are_refused(
             finally:
                 await runner.cleanup()
             await browser.open(f"http://{REBOUND}:{server.port}/")
-            await browser.until_true("document.body.innerText.includes('this machine only')")
+            await browser.until_true("document.body.innerText.includes('must match the dashboard')")
             assert not server.tabs(), "nothing was started for any of them"
             await browser.open(f"http://localhost:{server.port}/")
             await browser.until(shows_all_up)

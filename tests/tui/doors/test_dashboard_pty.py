@@ -49,7 +49,7 @@ def states(cluster: Cluster) -> dict[str, str]:
 
 def shows_all_up(text: str) -> bool:
     """Whether the table shows three nodes up, and the header all ranges served."""
-    return text.count("●U up") == 3 and "1024 full" in text
+    return text.count("●U up") == 3 and "1024 ok" in text
 
 
 def test_what_keys_do_to_nodes_and_links_is_shown_and_undone(cluster: Cluster) -> None:
@@ -57,15 +57,15 @@ def test_what_keys_do_to_nodes_and_links_is_shown_and_undone(cluster: Cluster) -
         terminal.until(shows_all_up)
         terminal.press("\x1b[B")  # down
         terminal.press("K")
-        terminal.until(lambda text: "n2 was killed." in text and "○D down" in text)
+        terminal.until(lambda text: "killed n2" in text and "○D down" in text)
         terminal.until(lambda text: "1024 degr" in text)
         assert states(cluster)["n2"] == DEAD
         terminal.press("U")
-        terminal.until(lambda text: "n2 was started." in text and shows_all_up(text))
+        terminal.until(lambda text: "started n2" in text and shows_all_up(text))
         terminal.press(":isolate n1\r")
         terminal.until(lambda text: "╳C cut" in text and "faults" in text)
         terminal.press(":heal\r")
-        terminal.until(lambda text: "1 fault lifted." in text and shows_all_up(text))
+        terminal.until(lambda text: "healed 1 fault" in text and shows_all_up(text))
         terminal.press("q")
         assert terminal.until_ended() == 0
         assert LEAVE_ALTERNATE_SCREEN in terminal.output
@@ -77,9 +77,9 @@ def test_a_dashboard_that_is_killed_leaves_the_cluster_as_it_was(cluster: Cluste
     with dashboard(cluster) as terminal:
         terminal.until(shows_all_up)
         terminal.press("\x1b[B\x1b[BK")
-        terminal.until(lambda text: "n3 was killed." in text)
+        terminal.until(lambda text: "killed n3" in text)
         terminal.press("U")
-        terminal.until(lambda text: "n3 was started." in text)
+        terminal.until(lambda text: "started n3" in text)
         # The node is a child of the process that now dies.
         os.kill(terminal.process.pid, signal.SIGKILL)
     cluster.wait("ready")
@@ -140,7 +140,7 @@ def test_sixteen_colours_can_be_read_whatever_the_ground_of_the_terminal_is(
 
 def test_contradicting_options_are_refused(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["dashboard", "--record", "a", "--replay", "b"]) == 2
-    assert "contradict each other" in capsys.readouterr().err
+    assert "cannot be used together" in capsys.readouterr().err
 
 
 def test_where_its_pictures_would_go_to_a_file_it_is_refused(

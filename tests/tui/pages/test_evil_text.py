@@ -155,7 +155,7 @@ def test_what_is_exported_is_free_of_control_characters_and_stays_in_its_directo
 
 def test_a_value_that_has_no_room_says_how_large_it_is() -> None:
     long = conflict("long", "0" * 4000, "short")
-    assert "more lines, value of 3.9K" in sibling_lines(long, 0, 80, 12)[-1].plain
+    assert "more lines (3.9K total)" in sibling_lines(long, 0, 80, 12)[-1].plain
     assert brief(long.versions[0]) == f"{'0' * 23}…3.9K"
 
 
@@ -214,4 +214,4 @@ def test_styles_stay_where_they_were(text: str, places: list[tuple[int, int]]) -
 def test_what_is_typed_is_shown_at_a_certain_width_character_by_character(text: str) -> None:
     shown = in_signs(text)
     assert len(shown) == len(text)
-    assert steady(f"walk the key: {shown}") == f"walk the key: {shown}"
+    assert steady(f"locate key: {shown}") == f"locate key: {shown}"

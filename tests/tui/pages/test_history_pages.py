@@ -32,7 +32,7 @@ def event_rows(dashboard: Dashboard) -> list[str]:
 
 def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> None:
     found = {
-        "cart:7": "n2 has concurrent versions of cart:7",
+        "cart:7": "n2 has siblings for cart:7",
         "member_down": "n4 considers n1 down",
         "considers": "n4 considers n1 down",
     }
@@ -42,16 +42,16 @@ def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> N
         assert "CLOCK n1:1 n3:1" in dashboard.text
         assert "AFTER n3 node_started (event 1)" in dashboard.text
         await dashboard.tell(event("n5", 1, "node_started", at_ms=BEGAN_MS + 1200))
-        assert "n1 member_alive" in dashboard.text and "paused, End" in dashboard.text
+        assert "n1 member_alive" in dashboard.text and "paused (End" in dashboard.text
         await dashboard.press("end")
-        assert "n5 node_started" in dashboard.text and "paused, End" not in dashboard.text
+        assert "n5 node_started" in dashboard.text and "paused (End" not in dashboard.text
         await dashboard.tell(event("n5", 2, "member_left", at_ms=BEGAN_MS + 1300))
         assert "n5 member_left" in dashboard.text
 
         await dashboard.tell(event("n5", 3, "merkle_built", at_ms=BEGAN_MS + 1400, keys=7))
         assert "Merkle" not in dashboard.text, "routine events are left out"
         await dashboard.press("f")
-        assert "built its Merkle tree, of 7 keys" in dashboard.text
+        assert "built its Merkle tree (7 keys)" in dashboard.text
         for text, words in found.items():
             await dashboard.press("slash")
             await dashboard.type(text)
@@ -110,7 +110,7 @@ def test_pictures_and_timelines_are_written_to_new_files_that_load_nothing_from_
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("6", "E")
-        assert "5 events written" in dashboard.notice
+        assert "exported 5 events" in dashboard.notice
         await dashboard.play(("E", None, "-2.txt"), ("s", None, "kvctl-timeline.svg"))
         gone.mkdir()
         monkeypatch.chdir(gone)
@@ -155,7 +155,7 @@ def test_logs_are_chosen_by_node_and_severity_and_searched() -> None:
         await dashboard.type("broke")
         assert "it broke" in dashboard.text and "the disk is slow" not in dashboard.text
         await dashboard.press("left")
-        assert "nothing matches broke" in dashboard.text
+        assert "no matches for 'broke'" in dashboard.text
 
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 

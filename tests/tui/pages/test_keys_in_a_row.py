@@ -14,7 +14,9 @@ def test_a_key_that_comes_with_that_of_a_page_is_one_of_that_page() -> None:
         for keys, call in (("5R", ("begin_repair", "n1")), ("1R", ("restart", "n1"))):
             for key in keys:
                 dashboard.app.post_message(Key(key, key))
-            await dashboard.until(lambda: dashboard.cluster.calls and "way" not in dashboard.notice)
+            await dashboard.until(
+                lambda: dashboard.cluster.calls and "in progress" not in dashboard.notice
+            )
             assert dashboard.cluster.calls.pop() == call
 
     run_dashboard(scenario, *busy_cluster())

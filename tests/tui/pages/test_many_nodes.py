@@ -22,7 +22,7 @@ def cluster_of(names: tuple[str, ...]) -> list[Observation]:
 def test_thirty_nodes_have_room_on_every_screen() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         heads = "1 2 3 4 5 6 7 8 9 a b c d e f g h i j k l m n o p q r s t u"
-        assert f"SEES    {heads}" in dashboard.text
+        assert f"OBSERVER {heads}" in dashboard.text
         matrix = dashboard.app.query_one("#gossip", FixedTable)
         assert matrix.rows[1].cells[7].text == "○"
         await dashboard.press("tab", "end")
@@ -39,7 +39,7 @@ def test_thirty_nodes_have_room_on_every_screen() -> None:
             await dashboard.press("home", "end")
             assert any(line.startswith("u n30 ") for line in dashboard.lines)
             if size[1] > 10:
-                assert "SEES" in dashboard.text and "last operations" in dashboard.text
+                assert "OBSERVER" in dashboard.text and "recent requests" in dashboard.text
 
     run_dashboard(scenario, *cluster_of(THIRTY))
 
@@ -60,12 +60,12 @@ def test_dialogs_can_be_used_on_ten_lines() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("X", "i")
         assert "kvctl partition n1 n2,n3,n4,n5" in dashboard.text
-        assert "enter cuts" in dashboard.text
+        assert "enter apply" in dashboard.text
         await dashboard.press(*["down"] * 4)
         assert "n5 " in dashboard.text
         await dashboard.press("tab", *["up"] * 3)
         assert "n2 " in dashboard.text, "the link under the cursor is in sight"
         await dashboard.press("escape", "D")
-        await dashboard.until(lambda: "type n1 to agree" in dashboard.text)
+        await dashboard.until(lambda: "type n1 to confirm" in dashboard.text)
 
     run_dashboard(scenario, *busy_cluster(), size=(40, 10))

@@ -29,15 +29,15 @@ def test_hints_are_pushed_held_and_released_and_the_page_says_until_when_they_dr
         row = next(line for line in dashboard.rows if line.startswith("n4"))
         assert row.split()[-4:-1] == ["8.0s", "80.0", "0.5s"]
         await dashboard.play(
-            ("f", ("push_hints", "n4"), "Those for n3 wait for a connection.  [kvctl handoff n4]"),
+            ("f", ("push_hints", "n4"), "cannot deliver to n3 (unreachable)  [kvctl handoff n4]"),
             ("enter h", ("hold_hints", True), "kvctl hints hold"),
             ("U", ("hold_hints", False), "kvctl hints release"),
         )
         await dashboard.tell(queue(3100, held=True))
         await dashboard.play(
-            ("f", None, "hints are held."),
-            ("enter r", ("hold_hints", False), "hints are delivered again."),
-            ("enter R", ("start", "n3"), "n3 was started."),
+            ("f", None, "hint delivery is paused"),
+            ("enter r", ("hold_hints", False), "resumed hint delivery"),
+            ("enter R", ("start", "n3"), "started n3"),
         )
 
     told = [silent("n3", BEGAN_MS + 2500), queue(2500, held=False), queue(3000, held=False)]
@@ -76,7 +76,7 @@ def test_the_tree_is_descended_to_the_key_that_differs_and_left_again() -> None:
         await dashboard.press("enter", "enter")
         dashboard.app.page.take(late)
         await dashboard.settle()
-        assert "asking both" in dashboard.text, "an answer about another place is not shown"
+        assert "loading..." in dashboard.text, "an answer about another place is not shown"
         await dashboard.look_up()
         for down, counted in ((0, "1 of 2 differ"), (3, "1 of 20 differ"), (17, "1 of 64 differ")):
             assert counted in dashboard.text
@@ -126,8 +126,8 @@ def test_pairs_that_differ_stand_first_and_are_compared_repaired_and_explained()
         assert pairs.cursor_key == "n1 n2"
         await dashboard.press("question_mark")
         text = " ".join(dashboard.text.replace("│", "").split())
-        assert "How do n1 and n2 find a key that differs?" in text
-        assert "in that leaf user:1: at n1" in text
+        assert "How do n1 and n2 find the keys that differ?" in text
+        assert "Key user:1 (" in text and ") has vector clock " in text
 
     told = [*busy_cluster(), answered("n3", BEGAN_MS + 2500, repair=[different])]
     run_dashboard(scenario, *told, reader=tree())

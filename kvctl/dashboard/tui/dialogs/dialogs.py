@@ -129,8 +129,8 @@ class Choices(OptionList):
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("k", "cursor_up", "up", show=False),
         Binding("j", "cursor_down", "down", show=False),
-        Binding("pageup", "screen.scroll(-5)", "text up", show=False),
-        Binding("pagedown", "screen.scroll(5)", "text down", show=False),
+        Binding("pageup", "screen.scroll(-5)", "scroll up", show=False),
+        Binding("pagedown", "screen.scroll(5)", "scroll down", show=False),
     ]
 
 

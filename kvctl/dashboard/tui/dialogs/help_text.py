@@ -18,12 +18,12 @@ from kvctl.dashboard.view.explained import Explanation
 from kvctl.dashboard.view.picture.state import Condition
 
 OTHER_KEYS = (
-    Key("ctrl+p", "everything, by name"),
-    Key("O", "reverse the order; clicks on headings sort, too"),
-    Key("tab", "the next panel"),
-    Key("ctrl+z", "to the shell; fg comes back"),
-    Key("left/right", "in a replay: back and forth; space pauses"),
-    Key("< >", "in a replay: slower, faster"),
+    Key("ctrl+p", "open the command palette"),
+    Key("O", "reverse the sort order (or click a column heading)"),
+    Key("tab", "focus the next panel"),
+    Key("ctrl+z", "suspend the dashboard (run `fg` to resume)"),
+    Key("left/right", "seek during a replay (space pauses)"),
+    Key("< >", "decrease or increase the replay speed"),
 )
 EXPLAINED_MAX = 3
 """Questions that the help answers; a cluster that is cut in two raises many."""
@@ -55,22 +55,21 @@ def help_text(
     for question, sentences in explained:
         _add_heading(text, question)
         text.append("\n".join(sentences) + "\n")
-    _add_heading(text, "How to read it")
+    _add_heading(text, "About this page")
     told = Text("\n".join(_SENTENCES.split(page.HELP)) + "\n")
     told.highlight_regex(r"\b[A-Z]{3,}\b", "bold")
     text.append_text(told)
-    _add_heading(text, "Signs")
+    _add_heading(text, "Legend")
     text.append("  " + "  ".join(map(state_text, Condition)) + "\n")
-    text.append(
-        f"  {ANSWERED} its answer counted  {UNANSWERED} asked, not waited for  {AWAY} away\n"
-    )
-    text.append("  in a replay:  + owners changed  ! new conflict; a click jumps there\n")
-    _add_heading(text, "Keys on all pages")
+    text.append(f"  {ANSWERED} counted toward quorum  {UNANSWERED} contacted, not counted")
+    text.append(f"  {AWAY} unreachable\n")
+    text.append("  replay bar (click to seek):  + topology change  ! new conflict\n")
+    _add_heading(text, "Global keys")
     own = {key.name for key in page.KEYS}
     everywhere = [key for key in GLOBAL_KEYS if key.name not in own]
     _add_keys(text, [key for key in everywhere if can_act or not key.acts])
     _add_keys(text, [*pages, *OTHER_KEYS])
-    _add_heading(text, "Commands, after a colon, as on the command line")
+    _add_heading(text, "Commands (press : to enter one)")
     for usage, summary in commands:
         text.append(f"  {usage:<34} ").append(f"{summary}\n", DIM)
     text.right_crop(1)

@@ -55,9 +55,9 @@ class PlanPane(Widget, can_focus=True):
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("up,k", "step(-1)", "up", show=False),
         Binding("down,j", "step(1)", "down", show=False),
-        Binding("left", "across(-1)", "group before, or link to the left", show=False),
-        Binding("right", "across(1)", "next group, or link to the right", show=False),
-        Binding("tab,shift+tab", "turn_to_others", "groups or links", show=False),
+        Binding("left", "across(-1)", "previous group or link", show=False),
+        Binding("right", "across(1)", "next group or link", show=False),
+        Binding("tab,shift+tab", "turn_to_others", "switch between groups and links", show=False),
         Binding("space", "cut", "cut or restore a link", show=False),
         *(Binding(str(n), f"group({n})", f"group {n}", show=False) for n in range(GROUPS_MAX + 1)),
     ]

@@ -37,7 +37,7 @@ class HintsPage(Page):
 
     NAME = "hints"
     SUMMARY = "hinted handoff queues"
-    KEYS = (Key("f", "push now", "push", acts=True),)
+    KEYS = (Key("f", "deliver now", "push", acts=True),)
     DEFAULT_CSS = "HintsPage #hint-queues { height: 1fr; }"
 
     def __init__(self) -> None:

@@ -38,8 +38,8 @@ class LogsPage(Page):
     KEYS = (
         Key("left/right", "node", "choose({})"),
         Key("v", "severity", "choose_severity"),
-        Key("enter", "whole line"),
-        Key("up/down", "look back"),
+        Key("enter", "full entry"),
+        Key("up/down", "scroll"),
         Key("end", "follow"),
         Key("/", "search"),
     )

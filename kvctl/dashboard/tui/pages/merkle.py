@@ -153,8 +153,8 @@ class MerklePage(Page):
     NAME = "merkle"
     SUMMARY = "anti-entropy status and Merkle trees"
     KEYS = (
-        Key("enter", "descend", "descend"),
-        Key("backspace", "ascend", "ascend"),
+        Key("enter", "drill down", "descend"),
+        Key("backspace", "go up", "ascend"),
         Key("m", "compare", "compare", acts=True),
         Key("R", "repair", "repair", acts=True),
     )

@@ -153,7 +153,7 @@ class OverviewPage(Page):
 
     NAME = "overview"
     SUMMARY = "ring, nodes, gossip and recent requests"
-    KEYS = (Key("w", "walk"), Key("c", "quorum", acts=True))  # bound for all pages
+    KEYS = (Key("w", "locate"), Key("c", "quorum", acts=True))  # bound for all pages
     SCOPED_CSS = False
     DEFAULT_CSS = """
     OverviewPage #ring { height: 2; }

@@ -71,9 +71,9 @@ class TimelinePage(Page):
     NAME = "timeline"
     SUMMARY = "events as a space-time diagram"
     KEYS = (
-        Key("up/down", "step"),
+        Key("up/down", "select"),
         Key("end", "follow"),
-        Key("f", "fold", "fold"),
+        Key("f", "show all", "fold"),
         Key("E", "export", "export"),
     )
     DEFAULT_CSS = """

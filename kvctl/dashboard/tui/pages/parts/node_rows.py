@@ -194,4 +194,4 @@ def bytes_text(count: float) -> str:
         if count < 1024 or unit == "G":
             return f"{count:.0f}{unit}" if count >= 10 or unit == "B" else f"{count:.1f}{unit}"
         count /= 1024
-    raise AssertionError("the last unit takes everything")
+    raise AssertionError("unreachable: the largest unit fits any size")

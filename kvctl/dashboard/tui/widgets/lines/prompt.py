@@ -110,8 +110,8 @@ class PromptLine(Horizontal):
     """
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("escape", "give_up", "cancel", show=False),
-        Binding("up", "recall(-1)", "the line before", show=False),
-        Binding("down", "recall(1)", "the next line", show=False),
+        Binding("up", "recall(-1)", "previous command", show=False),
+        Binding("down", "recall(1)", "next command", show=False),
         # An empty field lets it pass; here is nothing to go to.
         Binding("tab,shift+tab", "stay", "stay", show=False),
     ]

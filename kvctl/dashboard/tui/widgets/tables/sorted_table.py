@@ -38,7 +38,7 @@ class SortedTable(FixedTable):
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("o", "sort", "sort by the next column", show=False),
-        Binding("O", "turn", "turn the order round", show=False),
+        Binding("O", "turn", "reverse the sort order", show=False),
     ]
 
     sorted_by = ""
