@@ -49,8 +49,8 @@ Data
     scan*       data.scan             List keys and values, optionally by prefix.
     conflicts*  data.conflicts        List keys that have conflicting versions (siblings).
     resolve     data.conflicts        Replace a key's siblings with a single value.
-    load        data.transfer         Import records from JSON or JSON Lines.
-    dump*       data.transfer         Export all records as JSON Lines.
+    load        data.transfer         Import records from JSON, JSON Lines, CSV or TSV.
+    dump*       data.transfer         Export all records as JSON Lines or CSV.
     backup      data.backup           Back up all records, including siblings, to a directory.
     restore     data.backup           Restore a backup into a cluster.
 Network
