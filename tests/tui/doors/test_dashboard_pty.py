@@ -104,7 +104,7 @@ def test_without_colours_not_a_single_colour_is_sent(recording: Path) -> None:
         terminal.press("2")
         terminal.until(lambda text: "commit log" in text)
         terminal.press("?")
-        terminal.until(lambda text: "Keys" in text)
+        terminal.until(lambda text: "About this page" in text)
         assert COLOR.search(terminal.output) is None
 
 

@@ -33,8 +33,8 @@ def event_rows(dashboard: Dashboard) -> list[str]:
 def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> None:
     found = {
         "cart:7": "n2 has siblings for cart:7",
-        "member_down": "n4 considers n1 down",
-        "considers": "n4 considers n1 down",
+        "member_down": "n4 marked n1 down",
+        "marked": "n4 marked n1 down",
     }
 
     async def scenario(dashboard: Dashboard) -> None:
