@@ -34,7 +34,7 @@ def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> N
     found = {
         "cart:7": "n2 has siblings for cart:7",
         "member_down": "n4 marked n1 down",
-        "marked": "n4 marked n1 down",
+        "marked n1 down": "n4 marked n1 down",
     }
 
     async def scenario(dashboard: Dashboard) -> None:
