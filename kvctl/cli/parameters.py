@@ -107,7 +107,8 @@ class Parameter:
             self.choices = get_args(self.kind)
         elif isinstance(self.kind, EnumType):
             self.choices = tuple(self.kind)
-        self._accepted = self.choices
+        self.accepted_choices = self.choices
+        """All valid choices, including the unlisted ones that `choices` omits."""
         unlisted = next((one.choices for one in said if isinstance(one, Unlisted)), ())
         self.choices = tuple(choice for choice in self.choices if choice not in unlisted)
         self.value = f"<{'|'.join(self.choices)}>" if self.choices else ""
@@ -146,7 +147,7 @@ class Parameter:
             return _READERS[kind](word, named)
         if kind in (int, float):
             return self._number(word, kind, named)
-        if self.choices and word not in self._accepted:
+        if self.choices and word not in self.accepted_choices:
             *others, last = self.choices
             expected = f"{', '.join(others)} or {last}" if others else last
             raise InvalidRequestError(f"{named} must be {expected}, not {word!r}")

@@ -72,7 +72,7 @@ def _parameters(command: str, parameters) -> Iterator[str]:
     for option in parameters:
         for flag in option.flags:
             yield f"option {command} {flag}{'' if option.kind is bool else ' VALUE'}"
-            yield from (f"option {command} {flag} {choice}" for choice in option.choices)
+            yield from (f"option {command} {flag} {choice}" for choice in option.accepted_choices)
 
 
 def _names() -> Iterator[str]:

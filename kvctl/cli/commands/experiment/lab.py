@@ -56,7 +56,7 @@ def known_puzzles(_: str | None) -> Iterable[str]:
     return (one.name for one in all_puzzles())
 
 
-@command("open", draws=True)
+@command("open", draws=[OutputFormat.MERMAID])
 def open_lab(
     run: Invocation,
     file: Annotated[str, "FILE", "Lab script or built-in example to open."] = "",
@@ -65,7 +65,7 @@ def open_lab(
     seed: Seed = 0,
     script: Annotated[str, "FILE", "Lab script to run non-interactively; - reads stdin."] = "",
 ) -> None:
-    """Play with a cluster whose time stands still.
+    """Step through a simulated cluster one message at a time.
 
     The lab runs the real node code in a single process, on a simulated network and clock. You
     decide when each message is delivered and when time advances. See `kvctl help lab` for the list
