@@ -118,8 +118,8 @@ class Runner:
         self._pause = pause
         self._simulated = simulated
         self._results: list[CheckResult] = []
-        self._done: set[str] = set()
-        """Command lines that were run and did what they should."""
+        self._done: set[tuple[str, bytes]] = set()
+        """The command line and standard input of each step that passed."""
 
     def play(self) -> Result:
         """From the first step to the verdict. Raises `KeyboardInterrupt`."""
@@ -150,7 +150,7 @@ class Runner:
         """Run the `[[finally]]` steps. Returns a sentence for each that failed.
 
         A step is left out if a variable in it was never set, because then there is nothing to undo,
-        or if the play has already run the same command.
+        or if the play has already run the same command with the same input.
         """
         problems = []
         for step in self._scenario.finally_:
@@ -158,24 +158,30 @@ class Runner:
                 continue
             try:
                 arguments = [self._variables.fill(word) for word in step.arguments]
+                stdin = self._input_of(step)
             except KeyError:
                 continue
             line = command("kvctl", *arguments)
-            if line in self._done:
+            if (line, stdin) in self._done:
                 continue
             self._audience.on_command(line, 0.0)
-            outcome = self._execute(arguments, b"")
+            if stdin:
+                self._audience.on_notes([input_note(stdin)])
+            outcome = self._execute(arguments, stdin)
             self._show(outcome, arguments, None)
             if outcome.code != (step.exit or ExitCode.DONE):
                 problems.append(f"cleanup command `{line}` exited with code {outcome.code}")
         return problems
+
+    def _input_of(self, step: Step) -> bytes:
+        return b"" if step.input is None else step.input.render(self._variables)
 
     def _play_step(self, number: int, step: Step) -> bool:
         """Run a step's command until all checks hold; False if the play ends here."""
         arguments = [self._variables.fill(word) for word in step.arguments]
         line = command("kvctl", *arguments)
         self._audience.on_command(line, step.within_s)
-        stdin = step.input.render(self._variables) if step.input is not None else b""
+        stdin = self._input_of(step)
         if stdin:
             self._audience.on_notes([input_note(stdin)])
         look = self._look(number, step, arguments, stdin)
@@ -191,7 +197,7 @@ class Runner:
             self._results.append(result)
             self._audience.on_result(result)
         if look.is_as_wanted:
-            self._done.add(line)
+            self._done.add((line, stdin))
         return look.is_as_wanted
 
     def _show(

@@ -248,6 +248,39 @@ def test_tidying_up_undoes_what_the_play_left() -> None:
     assert executor.lines[2:] == ["heal f1", "start --all"]
 
 
+CLEANUP_WITH_INPUT = """
+title = "t"
+keys = ["cart"]
+[[step]]
+run = "kvctl load -"
+input = { count = 1, line = "first" }
+[[step]]
+run = "kvctl status -o json"
+let = { node = "name" }
+[[finally]]
+run = "kvctl load -"
+input = { count = 1, line = "first" }
+[[finally]]
+run = "kvctl load -"
+input = { count = 2, line = "$node $n" }
+"""
+
+
+@pytest.mark.parametrize(
+    ("status", "cleanup_input"),
+    [(said({"name": "n1"}), [b"n1 1\nn1 2\n"]), (said({}, 5), [])],
+    ids=["variable set", "variable never set"],
+)
+def test_a_cleanup_step_receives_its_input(
+    status: CommandResult, cleanup_input: list[bytes]
+) -> None:
+    executor = ScriptedExecutor(load=[said({})], status=[status])
+    runner = runner_of(CLEANUP_WITH_INPUT, executor)
+    runner.play()
+    assert runner.tidy_up() == []
+    assert executor.stdin[2:] == cleanup_input
+
+
 def test_tidying_up_leaves_out_what_never_happened_or_was_undone_already() -> None:
     scripts = {"put": [said({})], "heal": [said({})], "start": [said({})]}
     undone = ScriptedExecutor(partition=[said({"id": "f1"})], **scripts)
