@@ -98,10 +98,13 @@ def explain_gossip(
     suspect_after_ms: int,
     silent: Iterable[str] = (),
     details: Callable[[Sequence[str], Sequence[str]], Iterable[str]] = lambda *_: (),
+    *,
+    uses_fallbacks: bool = True,
 ) -> Iterator[str]:
     """What suspect and down mean, and of whom it is said. `silent` did not answer just now.
 
-    `details`: since when these viewers think so of these members, and why.
+    `details`: since when these viewers think so of these members, and why. `uses_fallbacks`:
+    whether fallback nodes can take the place of a replica that is down.
     """
     window = format_duration(suspect_after_ms / 1000)
     yield "Each node increments its own heartbeat and gossips the latest heartbeats of its peers."
@@ -117,7 +120,10 @@ def explain_gossip(
         told = f"{listed_with_and(viewers)} {verb} {subjects} {state}"
         if state == "down":
             yield f"{told}."
-            yield f"Fallback nodes accept writes for {subjects} and store them as hints."
+            if uses_fallbacks:
+                yield f"Fallback nodes accept writes for {subjects} and store them as hints."
+            else:
+                yield f"The remaining replicas store hints for writes missed by {subjects}."
         elif len(viewers) == 1:
             yield f"Only {told}, and it takes two nodes to mark a peer down."
         else:

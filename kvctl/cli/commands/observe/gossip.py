@@ -77,7 +77,10 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
     if explain:
         since = doubts_told(directory, document.views)
         details = partial(_details, run.cluster().status(), since)
-        told = explain_gossip(document, config.timing.suspect_after_ms, silent, details)
+        uses_fallbacks = config.quorum.mode == "sloppy" and len(config.nodes) > config.quorum.n
+        told = explain_gossip(
+            document, config.timing.suspect_after_ms, silent, details, uses_fallbacks=uses_fallbacks
+        )
         run.out.explain(told)
     if silent:
         run.out.note(f"no response from {', '.join(silent)}")

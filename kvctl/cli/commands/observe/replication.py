@@ -240,11 +240,11 @@ def explain_way(nodes: NodeCommands, pair: Pair, partition: int | None) -> Itera
         if at == 0:
             steps = " > ".join([*place.path, f"key {name}"])
             yield f"The comparison found {name} by following the hashes that differ: {steps}."
-        held = [
-            f"{f'has vector clock {clock}' if clock else 'is missing'} on {node}"
-            for node, clock in zip(pair, key.clocks, strict=True)
-        ]
-        yield f"Key {name} {' and '.join(held)}."
+        for node, clock in zip(pair, key.clocks, strict=True):
+            if clock:
+                yield f"On {node}, the vector clock of {name} is {clock}."
+            else:
+                yield f"{node} does not have {name}."
     if len(found) > KEYS_NAMED:
         yield "More keys differ; run `kvctl repair` to synchronize them all."
 

@@ -50,6 +50,13 @@ def test_a_silent_node_is_never_said_to_be_there(
     assert "\n".join(told[-len(last.splitlines()) :]).startswith(last)
 
 
+def test_a_cluster_without_fallback_nodes_stores_hints_on_its_replicas() -> None:
+    document = GossipDocument(views={"n1": {"n3": BeliefDocument(state="down", generation=1)}})
+    told = list(explain_gossip(document, 4000, uses_fallbacks=False))
+    assert told[-1] == "The remaining replicas store hints for writes missed by n3."
+    assert "fallback" not in " ".join(told).lower()
+
+
 def test_a_suspicion_says_since_when_and_what_kvctl_sees_of_the_reason() -> None:
     cluster = cluster_directory("shop")
     cluster.node("n1").mkdir(parents=True)
