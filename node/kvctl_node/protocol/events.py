@@ -88,7 +88,7 @@ EVENT_KINDS: Final = {
     "copy_stored": "stored {key}, received from {peer}",
     "sibling_created": "has siblings for {key}",
     "siblings_settled": "no longer has siblings for {key}",
-    "read_repaired": "sent a read repair for {key} to {nodes}",
+    "read_repaired": "started a read repair of {key} on {nodes}",
     "clock_truncated": "pruned the vector clock of {key}",
     "copy_lost": "discarded a corrupt record for {key}: {reason}",
     "requests_forgotten": "evicted {count} idempotency records for {key}",

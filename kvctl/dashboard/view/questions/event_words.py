@@ -130,6 +130,14 @@ _SINGULAR = {
     "tombstones": "tombstone",
 }
 _COUNTED = re.compile(rf"\{{(\w+)\}} ({'|'.join(_SINGULAR)})\b")
+_HINT_DROP_REASONS = {
+    "copy dropped": "the local record was removed",
+    "damaged": "the local record is corrupt",
+    "expired": "the hint TTL expired",
+    "limit": "the hint storage limit was reached",
+    "this node leaves": "the node is leaving the cluster",
+}
+"""Readable forms of the `reason` values of `hint_dropped`, which scripts may rely on."""
 LISTED_MAX = 6
 """Of longer lists, only the beginning is named."""
 
@@ -174,6 +182,10 @@ def _sentence(event: NodeEvent) -> str:
     if words is not None:
         try:
             said = {name: plain(value) for name, value in event.fields.items()}
+            if event.kind == "hint_dropped":
+                said["reason"] = _HINT_DROP_REASONS.get(said["reason"], said["reason"])
+            elif event.kind == "rebuild_started" and event.fields["partitions"] == 0:
+                words = "checked for ranges to rebuild ({reason}) and found none"
             words = _COUNTED.sub(lambda match: _counted(match, event.fields), words)
             return f"{event.node} {words.format_map({'generation': event.generation, **said})}"
         except KeyError:

@@ -81,6 +81,31 @@ def test_one_thing_is_told_in_the_singular() -> None:
     assert plain_words([one]) == "n1 delivered 1 hint to 1 keys (1 pending)"
 
 
+@pytest.mark.parametrize(
+    ("event", "sentence"),
+    [
+        (
+            told("n3", "read_repaired", key="cart", nodes=["n3"]),
+            "n3 started a read repair of cart on n3",
+        ),
+        (
+            told("n1", "hint_dropped", count=1, target="n3", reason="damaged"),
+            "n1 dropped 1 hint for n3: the local record is corrupt",
+        ),
+        (
+            told("n1", "hint_dropped", count=2, target="n3", reason="a future reason"),
+            "n1 dropped 2 hints for n3: a future reason",
+        ),
+        (
+            told("n1", "rebuild_started", partitions=0, reason="new disk"),
+            "n1 checked for ranges to rebuild (new disk) and found none",
+        ),
+    ],
+)
+def test_edge_cases_read_naturally(event: NodeEvent, sentence: str) -> None:
+    assert plain_words([event]) == sentence
+
+
 def test_a_long_list_is_told_by_its_beginning() -> None:
     links = [f"n1>n{number}" for number in range(2, 12)]
     sentence = plain_words([told("n1", "fault_set", fault="f", fault_kind="drop", links=links)])
