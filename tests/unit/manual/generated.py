@@ -9,11 +9,15 @@ from __future__ import annotations
 
 import ast
 import inspect
+import json
 import re
 from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
 from pathlib import Path
 from typing import Any, get_args
+
+import msgspec
+from msgspec import inspect as types
 
 from kvctl.cli.command_table import COMMANDS
 from kvctl.cli.demos.claims.check import Check
@@ -32,7 +36,6 @@ from kvctl.experiments.check.run.workloads import WORKLOADS
 from kvctl.lab.claims.measures import MEASURES
 from kvctl.lab.examples import EXAMPLES, summary_of
 from kvctl.lab.steps.grammar import STEPS
-from kvctl.output.documents import cluster, data, experiments, faults, lab, replication, settings
 from kvctl.output.documents.document import class_definition, fields_of
 from kvctl.output.text.manual_pages import page_files
 from kvctl_node import config
@@ -40,7 +43,6 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientRequest, ReplyMessage
 from kvctl_node.protocol.events import EVENT_KINDS
-from kvctl_node.protocol.link_fault import LinkFault
 
 ROOT = Path(__file__).parents[3]
 PAGE_GROUPS = {
@@ -51,6 +53,8 @@ PAGE_GROUPS = {
     "Integration": "scripts exit-codes json records redis stores cassandra protocol",
 }
 """The README's table of contents."""
+_SCHEMA_NAMES = {struct: name for name, structs in SCHEMAS.items() for struct in structs}
+_TUNING_SECTIONS = ("storage", "limits", "timing", "repair", "tracing")
 _PLACE = re.compile(r"^(<!-- generated: ([\w ]+) -->\n).*?^(<!-- end -->)$", re.M | re.S)
 
 
@@ -83,11 +87,59 @@ def _members(enum: type[IntEnum]) -> list[tuple[str, str]]:
     return found
 
 
-def _fields(struct: type) -> str:
-    return _table(
-        ("Field", "Type", "Description"),
-        [(f"`{one.name}`", f"`{_plain(one.kind)}`", one.about) for one in fields_of(struct)],
-    )
+_JSON_TYPES: dict[type, str] = {
+    types.AnyType: "any",
+    types.BoolType: "boolean",
+    types.DictType: "object",
+    types.FloatType: "number",
+    types.IntType: "integer",
+    types.NoneType: "null",
+    types.StrType: "string",
+}
+_MESSAGEPACK_TYPES = _JSON_TYPES | {
+    types.BytesType: "binary",
+    types.DictType: "map",
+    types.FloatType: "float",
+    types.NoneType: "nil",
+}
+
+
+def _type_name(info: types.Type, names: dict[type, str], *, nested: bool = False) -> str:
+    """Describe a type in the terms of a serialization format, given its basic type `names`."""
+    match info:
+        case types.Metadata(type=inner):
+            return _type_name(inner, names, nested=nested)
+        case types.StructType(cls=cls):
+            return _SCHEMA_NAMES.get(cls, cls.__name__)
+        case types.ListType(item_type=item) | types.VarTupleType(item_type=item):
+            return f"array of {_type_name(item, names, nested=True)}"
+        case types.TupleType(item_types=items):
+            return f"[{', '.join(_type_name(item, names) for item in items)}]"
+        case types.NamedTupleType(fields=fields):
+            return f"[{', '.join(_type_name(field.type, names) for field in fields)}]"
+        case types.DictType(value_type=value) if not isinstance(value, types.AnyType):
+            return f"{names[types.DictType]} of {_type_name(value, names, nested=True)}"
+        case types.UnionType(types=members):
+            options = [_type_name(member, names) for member in members]
+        case types.LiteralType(values=values):
+            options = [json.dumps(value) for value in values]
+        case types.EnumType(cls=cls):
+            options = [json.dumps(member.value) for member in cls]
+        case _:
+            return names[type(info)]
+    return f"({' or '.join(options)})" if nested and len(options) > 1 else " or ".join(options)
+
+
+def _fields(struct: type, names: dict[type, str] | None) -> str:
+    """Tabulate the fields. Without type `names`, types are shown as they are annotated."""
+    hints = {field.encode_name: field.type for field in msgspec.structs.fields(struct)}
+    rows = []
+    for field in fields_of(struct):
+        kind = (
+            _type_name(types.type_info(hints[field.name]), names) if names else _plain(field.kind)
+        )
+        rows.append((f"`{field.name}`", f"`{kind}`", field.about))
+    return _table(("Field", "Type", "Description"), rows)
 
 
 def _plain(kind: str) -> str:
@@ -95,27 +147,28 @@ def _plain(kind: str) -> str:
     return kind.replace(" | UnsetType", "").replace("UnsetType | ", "").replace(" | ", " or ")
 
 
-def _structs(titled: Iterable[tuple[str, type]]) -> str:
+def _structs(titled: Iterable[tuple[str, type]], names: dict[type, str] | None = None) -> str:
     """What each is, and its fields, under a title."""
-    parts = (f"{title}\n\n{about(each)}\n\n{_fields(each)}\n" for title, each in titled)
+    parts = (f"{title}\n\n{about(each)}\n\n{_fields(each, names)}\n" for title, each in titled)
     return "\n".join(parts)
 
 
 def documents() -> str:
-    return _structs((f"## {name}", each) for name, types in SCHEMAS.items() for each in types)
+    """Describe each schema under one heading, even if its documents have several forms."""
+    titled = (
+        ("" if position else f"## {name}", struct)
+        for name, structs in SCHEMAS.items()
+        for position, struct in enumerate(structs)
+    )
+    return _structs(titled, _JSON_TYPES).replace("\n\n\n\n", "\n\n")
 
 
 def parts_of_documents() -> str:
-    whole = {each for types in SCHEMAS.values() for each in types}
-    within = set(structs_within(whole)) - whole
-    modules = (data, cluster, settings, replication, faults, experiments, lab)
-    found = [
-        each
-        for module in modules
-        for each in vars(module).values()
-        if isinstance(each, type) and each in within and each.__module__ == module.__name__
-    ]
-    return _structs((f"## {each.__name__}", each) for each in (*found, QuorumConfig, LinkFault))
+    """Describe every nested object in alphabetical order, except the sections of the settings."""
+    nested = set(structs_within(_SCHEMA_NAMES)) - _SCHEMA_NAMES.keys()
+    nested -= {getattr(config, f"{name.capitalize()}Config") for name in _TUNING_SECTIONS}
+    titled = {f"## {struct.__name__}": struct for struct in nested}
+    return _structs(sorted(titled.items()), _JSON_TYPES)
 
 
 def scenario_fields() -> str:
@@ -132,7 +185,8 @@ def scenario_fields() -> str:
 
 def _messages(union: Any) -> str:
     return _structs(
-        (f"### {each.__struct_config__.tag} {each.__name__}", each) for each in get_args(union)
+        ((f"### {each.__struct_config__.tag} {each.__name__}", each) for each in get_args(union)),
+        _MESSAGEPACK_TYPES,
     )
 
 
@@ -151,7 +205,7 @@ def redis() -> str:
 
 def all_settings() -> str:
     parts = []
-    for name in ("quorum", "storage", "limits", "timing", "repair", "tracing"):
+    for name in ("quorum", *_TUNING_SECTIONS):
         section = getattr(config, f"{name.capitalize()}Config")
         rows = []
         for field in fields_of(section):
