@@ -242,9 +242,9 @@ def explain_way(nodes: NodeCommands, pair: Pair, partition: int | None) -> Itera
             yield f"The comparison found {name} by following the hashes that differ: {steps}."
         for node, clock in zip(pair, key.clocks, strict=True):
             if clock:
-                yield f"On {node}, the vector clock of {name} is {clock}."
+                yield f"On {node}, the vector clock of key {name} is {clock}."
             else:
-                yield f"{node} does not have {name}."
+                yield f"{node} does not have key {name}."
     if len(found) > KEYS_NAMED:
         yield "More keys differ; run `kvctl repair` to synchronize them all."
 
