@@ -19,6 +19,9 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from kvctl._compat import aliases as _aliases
+from kvctl_node._compat.finder import install_aliases as _install_aliases
+
 if TYPE_CHECKING:
     from kvctl.client import Client, connect
     from kvctl.cluster.cluster import Cluster
@@ -45,6 +48,8 @@ if TYPE_CHECKING:
         UnavailableError,
         WrongContextError,
     )
+
+_install_aliases(_aliases.MODULES, _aliases.NAMES)
 
 _MODULES = (
     "kvctl_node",

@@ -85,6 +85,11 @@ Imports go downward from folder to folder, and nothing in this package imports `
 
 from __future__ import annotations
 
+from kvctl_node._compat import aliases
+from kvctl_node._compat.finder import install_aliases
+
+install_aliases(aliases.MODULES, aliases.NAMES)
+
 VERSION = __version__ = "0.4.0"
 
 

@@ -12,7 +12,7 @@ import pytest
 import kvctl
 
 PROCESS_CONTROL = ("psutil", "sqlitedict", "textual", "typer", "asyncio")
-NODE = ("zmq", "msgspec", "kvctl_node")
+NODE = ("zmq", "msgspec", "kvctl_node.config", "kvctl_node.errors")
 
 
 def modules_after(statement: str) -> set[str]:

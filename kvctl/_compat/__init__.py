@@ -1,0 +1,1 @@
+"""Backward compatibility: old module paths and names, and the deprecated `Supervisor`."""

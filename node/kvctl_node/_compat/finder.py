@@ -1,0 +1,74 @@
+"""An import hook that keeps the module paths and names of earlier releases working.
+
+An old module path resolves to the same module object as the new path, so `isinstance` checks and
+monkeypatching behave the same through either one. An old top-level name resolves through a module
+`__getattr__` (PEP 562), which is added only to the modules that have such names. Nothing is
+imported until it is used.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import ModuleType, SimpleNamespace
+from typing import Any
+
+
+def install_aliases(modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]) -> None:
+    """Make old module paths and top-level names importable.
+
+    `modules` maps each old module path to the current one, or to "" for a package that contained
+    only other modules. `names` maps a current module path to its old names, and each of those to
+    `name` or, if it has moved, to `module:name`.
+    """
+    # The hook goes first because pytest's own hook claims every module of a plugin's package.
+    sys.meta_path.insert(0, _AliasFinder(modules, names))
+
+
+class _AliasFinder:
+    """Finds old module paths, and the current modules that have old names."""
+
+    def __init__(self, modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]) -> None:
+        self._modules = modules
+        self._names = names
+        self._parents = {old.rpartition(".")[0] for old in modules}
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if name in self._modules:
+            return ModuleSpec(name, _loader(self._redirect), is_package=not self._modules[name])
+        if name in self._names or name in self._parents:
+            for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
+                if spec := finder.find_spec(name, path, target):
+                    spec.loader = _loader(partial(self._load_with_old_names, spec.loader))
+                    return spec
+        return None
+
+    def _redirect(self, module: ModuleType) -> None:
+        if current := self._modules[module.__name__]:
+            sys.modules[module.__name__] = import_module(current)
+
+    def _load_with_old_names(self, loader: Any, module: ModuleType) -> None:
+        assert module.__spec__ is not None
+        module.__loader__ = module.__spec__.loader = loader
+        loader.exec_module(module)
+        name = module.__name__
+        if name in self._parents:  # a former package needs a path, or its old submodules fail
+            vars(module).setdefault("__path__", [])
+        if name in self._names:
+            vars(module)["__getattr__"] = partial(self._resolve, name)
+
+    def _resolve(self, path: str, old: str) -> object:
+        if old not in self._names[path]:
+            raise AttributeError(f"module {path!r} has no attribute {old!r}")
+        module, _, name = self._names[path][old].rpartition(":")
+        return getattr(import_module(module or path), name)
+
+
+def _loader(exec_module: Callable[[ModuleType], None]) -> Any:
+    """Return a loader that creates modules in the default way and runs `exec_module` on them."""
+    return SimpleNamespace(create_module=lambda spec: None, exec_module=exec_module)

@@ -1,0 +1,45 @@
+"""The module paths and names of earlier releases resolve to the current objects."""
+
+import subprocess
+import sys
+from importlib import import_module
+
+import pytest
+
+from kvctl._compat import aliases
+from kvctl_node._compat import aliases as node_aliases
+
+MODULES = {**aliases.MODULES, **node_aliases.MODULES}
+NAMES = {**aliases.NAMES, **node_aliases.NAMES}
+
+
+def test_old_module_paths_are_the_current_modules():
+    for old, current in MODULES.items():
+        if current:
+            assert import_module(old) is import_module(current), old
+            assert import_module(old).__name__ == current
+
+
+def test_old_names_are_the_current_objects():
+    for path, names in NAMES.items():
+        for old, current in names.items():
+            module, _, name = current.rpartition(":")
+            assert getattr(import_module(path), old) is getattr(import_module(module or path), name)
+
+
+def test_unknown_modules_and_names_are_still_errors():
+    with pytest.raises(ModuleNotFoundError):
+        import_module("kvctl.cluster.no_such_module")
+    assert not any(hasattr(import_module(path), "no_such_name") for path in NAMES)
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "from kvctl_node.ownership.ring import claim",
+        "from kvctl.cluster.home.doctor import examine",
+        "import kvctl.output.documents.cluster; kvctl.output.documents.cluster.DownDocument",
+    ],
+)
+def test_an_old_path_works_as_the_first_import(statement):
+    subprocess.run([sys.executable, "-c", statement], check=True)
