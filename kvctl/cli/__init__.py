@@ -7,8 +7,8 @@ The way of `kvctl get user:1`:
    (`typed_line`), and `parameters` reads the words as the signature says, so that the function gets
    values. Global options stand before or after the command.
 3. The function (`commands/data/get`) calls the client. It holds no logic of its own.
-4. `kvctl.output.terminal` prints the result as a table, plain lines or JSON. The JSON itself comes
-   from the result (`kvctl.client.results`), and its types are in `kvctl.output.documents`.
+4. `kvctl.terminal` prints the result as a table, plain lines or JSON. The JSON itself comes
+   from the result (`kvctl.client.results`), and its types are in `kvctl.schemas`.
 5. `failures` turns an exception into one sentence, a hint and an exit code.
 
 `commands` has one folder for each purpose: data, manage, observe, experiment. A `get` in a shell

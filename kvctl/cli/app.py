@@ -15,9 +15,9 @@ from kvctl.cli.habits import hint_for_command, hint_for_subcommand
 from kvctl.cli.invocation import Command, GlobalOptions, commands_in, fields_of, take_options
 from kvctl.cli.parameters import Given
 from kvctl.errors import ExitCode
-from kvctl.output.terminal.output import Output
-from kvctl.output.terminal.streams import ReaderGoneError, print_error_lines
-from kvctl.output.text.command_lines import wants_json
+from kvctl.terminal.output import Output
+from kvctl.terminal.streams import ReaderGoneError, print_error_lines
+from kvctl.text.command_hints import wants_json
 from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
 

@@ -16,9 +16,9 @@ import msgspec
 
 from kvctl.cli.command_table import COMMANDS
 from kvctl.errors import exit_code_of
-from kvctl.output.terminal.streams import print_error, print_error_lines
-from kvctl.output.text.command_lines import for_cluster
-from kvctl.output.text.escaping import printable, printable_json
+from kvctl.terminal.streams import print_error, print_error_lines
+from kvctl.text.command_hints import for_cluster
+from kvctl.text.escaping import printable, printable_json
 from kvctl_node.errors import StoreError
 
 _FULL = "free some disk space and try again; acknowledged writes are not lost"

@@ -13,9 +13,9 @@ from collections.abc import Iterable, Sequence
 from functools import cache
 
 from kvctl.cli.command_table import COMMANDS
-from kvctl.output.text.command_lines import kvctl_command
-from kvctl.output.text.escaping import command as command_words
-from kvctl.output.text.manual_pages import page_text
+from kvctl.manual.pages import page_text
+from kvctl.text.command_hints import kvctl_command
+from kvctl.text.escaping import command as command_words
 from kvctl_node.config.unknown_names import did_you_mean, nearest
 
 _ROW = re.compile(r"^\| (`[^|]+`) \| ([^|]+) \|", re.MULTILINE)

@@ -25,7 +25,7 @@ from kvctl.cli.parameters import Given, Parameter, Seconds, Unlisted
 from kvctl.cluster.disk.locking import Caller
 from kvctl.cluster_directory import choose_cluster, open_cluster
 from kvctl.errors import ClusterUnreachableError, ExitCode
-from kvctl.output.terminal.output import DIAGRAMS, Output, OutputFormat
+from kvctl.terminal.output import DIAGRAMS, Output, OutputFormat
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:

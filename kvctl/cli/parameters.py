@@ -40,8 +40,8 @@ from pathlib import Path
 from types import NoneType
 from typing import Any, Literal, NamedTuple, NewType, get_args, get_origin
 
-from kvctl.output.text.durations import parse_duration, parse_share
-from kvctl.output.text.name_lists import split_list
+from kvctl.text.durations import parse_duration, parse_share
+from kvctl.text.node_names import split_list
 from kvctl_node.errors import InvalidRequestError
 
 Seconds = NewType("Seconds", float)

@@ -18,7 +18,7 @@ from typer.main import get_command
 
 from kvctl.cli.habits import help_of, hint_for_option
 from kvctl.cli.parameters import Given, Parameter, Seconds
-from kvctl.output.text.durations import format_duration
+from kvctl.text.durations import format_duration
 from kvctl_node.errors import InvalidRequestError
 
 HELP_WIDTH = 80

@@ -28,7 +28,7 @@ import msgspec
 from kvctl.client.client_clock import ClientClock, monotonic
 from kvctl.client.results import GetResult, PutResult
 from kvctl.errors import ClusterUnreachableError
-from kvctl.output.text.command_lines import kvctl_command
+from kvctl.text.command_hints import kvctl_command
 from kvctl_node.errors import (
     ERROR_BY_FAILURE,
     FailureKind,

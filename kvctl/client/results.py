@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from kvctl.errors import ConflictError
-from kvctl.output.text.command_lines import kvctl_command
+from kvctl.text.command_hints import kvctl_command
 from kvctl_node.causality.causal_context import Dot, fold_dot, fold_version
 from kvctl_node.causality.context_token import encode_token, token_to_text
 from kvctl_node.causality.siblings import (

@@ -50,9 +50,9 @@ from kvctl.cluster_directory import (
     home_directory,
 )
 from kvctl.errors import ClusterNotFoundError
-from kvctl.output.documents.cluster import DownDocument, GatewayDocument
-from kvctl.output.documents.data import BackupDocument
-from kvctl.output.documents.settings import QuorumChange
+from kvctl.schemas.cluster import DownDocument, GatewayDocument
+from kvctl.schemas.data import BackupDocument
+from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.link_fault import LinkFault

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kvctl.output.text.name_lists import split_list
+from kvctl.text.node_names import split_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import no_such_center
 from kvctl_node.errors import InvalidRequestError

@@ -16,8 +16,8 @@ from kvctl.client.results import GetResult, PutResult
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.observe.facts import UP
 from kvctl.cluster.observe.node_files import events_told
-from kvctl.output.terminal.output import cells_of
-from kvctl.output.text.escaping import printable
+from kvctl.terminal.output import cells_of
+from kvctl.text.escaping import printable
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut
 

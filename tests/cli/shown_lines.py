@@ -20,7 +20,7 @@ from typing import NamedTuple
 from kvctl.cli.app import find
 from kvctl.cli.command_table import COMMANDS
 from kvctl.cli.invocation import all_commands
-from kvctl.output.text.command_lines import QUOTED
+from kvctl.text.command_hints import QUOTED
 from kvctl_node.errors import InvalidRequestError
 
 ROOT = Path(__file__).parents[2]

@@ -38,7 +38,7 @@ def test_unknown_modules_and_names_are_still_errors():
     [
         "from kvctl_node.ownership.ring import claim",
         "from kvctl.cluster.home.doctor import examine",
-        "import kvctl.output.documents.cluster; kvctl.output.documents.cluster.DownDocument",
+        "import kvctl.schemas.cluster; kvctl.schemas.cluster.DownDocument",
     ],
 )
 def test_an_old_path_works_as_the_first_import(statement):

@@ -288,8 +288,8 @@ def test_kvctl_uses_of_the_node_only_what_is_pure() -> None:
 def test_the_checkers_know_neither_clusters_nor_clients() -> None:
     """They judge the history of any store; what runs workloads and faults stands beside them."""
     reading = (
-        "kvctl.output.text.json_texts",
-        "kvctl.output.text.problem_summary",
+        "kvctl.text.json_stream",
+        "kvctl.text.problem_summary",
         "kvctl_node.config.documents",
     )
     allowed = ("kvctl.experiments.check", "kvctl.errors", "kvctl_node.errors", *reading)

@@ -20,7 +20,7 @@ import msgspec
 
 from kvctl.cli.app import main
 from kvctl.errors import ExitCode
-from kvctl.output.text.command_lines import wants_json
+from kvctl.text.command_hints import wants_json
 
 LOOK_INTERVAL_S = 0.2
 KVCTL = (sys.executable, "-P", "-m", "kvctl")

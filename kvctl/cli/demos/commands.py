@@ -18,9 +18,9 @@ from kvctl.cli.demos.scenario import Scenario, load_scenario
 from kvctl.cli.demos.stage import Timing
 from kvctl.cli.invocation import Invocation, command
 from kvctl.errors import ExitCode
-from kvctl.output.terminal.output import Table
-from kvctl.output.terminal.screen import check_terminal
-from kvctl.output.terminal.streams import ReaderGoneError
+from kvctl.terminal.output import Table
+from kvctl.terminal.streams import ReaderGoneError
+from kvctl.terminal.tty import check_terminal
 from kvctl_node.errors import InvalidRequestError
 
 ByStep = Annotated[bool, "Wait for Enter before each step."]

@@ -19,7 +19,7 @@ from kvctl.cli.demos.scenario import Scenario, ScenarioCluster
 from kvctl.lab.shell.shell import LabShell
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.settings import read_settings
-from kvctl.output.text.command_lines import wants_json
+from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
 PAUSE = "settle 500ms"

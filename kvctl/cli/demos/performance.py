@@ -12,8 +12,8 @@ from kvctl.cli.demos.runner import Audience, Result, Runner
 from kvctl.cli.demos.scenario import Scenario
 from kvctl.cli.demos.stage import Stage, Timing, own_stage, standing_stage
 from kvctl.cli.demos.telling.narrator import Narrator
-from kvctl.output.terminal.output import Output
-from kvctl.output.terminal.screen import check_terminal
+from kvctl.terminal.output import Output
+from kvctl.terminal.tty import check_terminal
 
 
 def perform(

@@ -13,7 +13,7 @@ import msgspec
 
 from kvctl.cli.demos.claims.selection import NothingThereError, select
 from kvctl.cli.demos.command import CommandResult
-from kvctl.output.text.command_lines import wants_json
+from kvctl.text.command_hints import wants_json
 
 VALUE_SHOWN_MAX = 110
 TEXT_SHOWN_MAX = 48

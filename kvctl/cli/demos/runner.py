@@ -25,7 +25,7 @@ from kvctl.cli.demos.command import CommandResult, Execute
 from kvctl.cli.demos.rendering import brief, input_note, transcript
 from kvctl.cli.demos.scenario import Scenario, Step
 from kvctl.errors import ExitCode
-from kvctl.output.text.escaping import command
+from kvctl.text.escaping import command
 
 REPEAT_PAUSE_S = 0.1
 NOT_RUN = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, ExitCode.TIMED_OUT)

@@ -41,8 +41,8 @@ from kvctl.cli.demos.claims.selection import check_selection
 from kvctl.cli.demos.claims.variables import NAME, Variables, names_in
 from kvctl.cli.habits import hint_for_command
 from kvctl.cluster.settings.up_options import UpOptions, new_config
-from kvctl.output.text.durations import parse_duration
-from kvctl.output.text.escaping import printable
+from kvctl.text.durations import parse_duration
+from kvctl.text.escaping import printable
 from kvctl_node.config import ClusterConfig, LimitsConfig, RepairConfig, StorageConfig, TimingConfig
 from kvctl_node.config.documents import UNREADABLE, plain_text, read_toml, why_unreadable
 from kvctl_node.config.unknown_names import hint_for_name, plain_reason

@@ -23,7 +23,7 @@ from kvctl.cli.demos.scenario import Scenario
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster_directory import open_cluster
 from kvctl.errors import ContradictionError
-from kvctl.output.text.escaping import quoted
+from kvctl.text.escaping import quoted
 from kvctl_node.config import ClusterConfig, TimingConfig
 
 FAST = 4

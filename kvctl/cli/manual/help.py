@@ -13,7 +13,7 @@ from kvctl.cli.help_text import group_help, help_text
 from kvctl.cli.invocation import Command, Invocation, all_commands, command
 from kvctl.cli.manual.manual import definition_text, find_page, find_term, topic_text, topics
 from kvctl.cli.parameters import Names
-from kvctl.output.terminal.output import Table, drawing
+from kvctl.terminal.output import Table, drawing
 from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.codec import PROTOCOL_VERSION

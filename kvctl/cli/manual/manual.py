@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from difflib import get_close_matches
 from typing import NamedTuple
 
-from kvctl.output.text.manual_pages import exit_code_meaning, page_files, page_text
+from kvctl.manual.pages import exit_code_meaning, page_files, page_text
 from kvctl_node.errors import InvalidRequestError
 
 PAGE_ALIASES = {

@@ -16,9 +16,9 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cluster.autoscale.state import AutoscaleDocument
 from kvctl.cluster.observe.facts import ClusterSummary, DoctorFinding
 from kvctl.experiments.check.history.operation import HistoryLine
-from kvctl.output.documents import cluster, data, experiments, faults, lab, replication, settings
-from kvctl.output.documents.document import Document, fields_of
-from kvctl.output.terminal.output import Table
+from kvctl.schemas import cluster, data, faults, lab, replication, reports, settings
+from kvctl.schemas.base import Document, fields_of
+from kvctl.terminal.output import Table
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import ComparisonRow
@@ -72,8 +72,8 @@ class SchemasDocument(Document):
 
 SCHEMAS: dict[str, tuple[type, ...]] = {
     "backup": (data.BackupDocument,),
-    "bench": (experiments.BenchDocument,),
-    "check": (experiments.VerdictDocument,),
+    "bench": (reports.BenchDocument,),
+    "check": (reports.VerdictDocument,),
     "config-check": (settings.ConfigCheckDocument,),
     "config-explain": (settings.ExplainDocument,),
     "config-get": (settings.SettingDocument,),
@@ -81,7 +81,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "config-show": (ClusterConfig,),
     "conflicts": (data.ConflictDocument,),
     "demo": (Play,),
-    "demos": (experiments.DemosDocument,),
+    "demos": (reports.DemosDocument,),
     "doctor": (FindingsDocument,),
     "down": (cluster.DownDocument,),
     "dump": (data.RecordDocument, data.BinaryKeyDocument),

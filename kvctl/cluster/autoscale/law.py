@@ -26,7 +26,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from kvctl.output.text.counts import counted
+from kvctl.text.plural import counted
 from kvctl_node.config import AutoscaleConfig
 
 HALF_LIFE_S: Final = 30.0

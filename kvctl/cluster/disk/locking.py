@@ -24,7 +24,7 @@ from typing import NamedTuple
 import msgspec
 
 from kvctl.errors import ClusterNotFoundError, HomeError, LockedError
-from kvctl.output.text.escaping import command as quoted_command
+from kvctl.text.escaping import command as quoted_command
 from kvctl_node.config.documents import UNREADABLE
 
 _POLL_S = 0.02

@@ -19,7 +19,7 @@ from types import MappingProxyType
 import msgspec
 
 from kvctl.cluster.node_names import check_names, nodes_meant
-from kvctl.output.text.name_lists import split_list
+from kvctl.text.node_names import split_list
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import Link
 

@@ -55,7 +55,7 @@ from kvctl.errors import (
     NewerFormatError,
     PortTakenError,
 )
-from kvctl.output.text.counts import counted
+from kvctl.text.plural import counted
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_directory import NODES_FOLDER, read_exit_record

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from kvctl.cluster.disk.run_state import Registry
 from kvctl.cluster.observe.facts import DoctorFinding
 from kvctl.cluster_directory import ClusterDirectory
-from kvctl.output.text.escaping import quoted
+from kvctl.text.escaping import quoted
 from kvctl_node.errors import StoreError
 
 

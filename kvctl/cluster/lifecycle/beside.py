@@ -27,7 +27,7 @@ from kvctl.cluster.processes.ports import check_port, is_listening
 from kvctl.cluster.processes.spawn import spawn_deferred, start_autoscaling
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import NodeStartError, WaitTimeoutError
-from kvctl.output.documents.cluster import GatewayDocument
+from kvctl.schemas.cluster import GatewayDocument
 from kvctl_node.config import ClusterConfig
 
 WORDS_BESIDE: Final = {"gateway": "the Redis gateway", "autoscale": "the autoscaler"}

@@ -27,8 +27,8 @@ from kvctl.cluster.processes.strays import clear_place, end_unclaimed
 from kvctl.cluster.settings.up_options import UpOptions
 from kvctl.cluster_directory import ClusterDirectory, make_private_directory
 from kvctl.errors import ClusterNotFoundError, CopiedClusterError, HomeError, NewerFormatError
-from kvctl.output.documents.cluster import DownDocument
-from kvctl.output.text.counts import counted
+from kvctl.schemas.cluster import DownDocument
+from kvctl.text.plural import counted
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError, StoreError

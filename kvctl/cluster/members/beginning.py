@@ -36,7 +36,7 @@ from kvctl.errors import (
     NodeStartError,
     WaitTimeoutError,
 )
-from kvctl.output.text.node_names import natural_order
+from kvctl.text.node_names import natural_order
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from kvctl.cluster.observe.node_commands import ANSWER_TIMEOUT_S, NodeCommands
 from kvctl.errors import ClusterUnreachableError
-from kvctl.output.text.counts import counted
+from kvctl.text.plural import counted
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Level, majority
 from kvctl_node.ownership.ring.partition_map import PartitionMap

@@ -32,7 +32,7 @@ from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.processes.spawn import see_members_through
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import ClusterUnreachableError, NameTakenError, TakenBackError, WaitTimeoutError
-from kvctl.output.documents.cluster import ChangesDocument
+from kvctl.schemas.cluster import ChangesDocument
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments, PlanAnswer
 

@@ -9,7 +9,7 @@ import mmh3
 import msgspec
 
 from kvctl.errors import ContradictionError
-from kvctl.output.text.name_lists import split_list
+from kvctl.text.node_names import split_list
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.data_centers import no_such_center
 from kvctl_node.errors import InvalidRequestError

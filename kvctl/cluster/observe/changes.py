@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from kvctl.output.documents.cluster import BlockedBy, ChangesDocument, MovingDocument
+from kvctl.schemas.cluster import BlockedBy, ChangesDocument, MovingDocument
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 
 ARRIVED_MIN = 0.05

@@ -22,7 +22,7 @@ from kvctl.cluster.observe.node_commands import NodeCommands
 from kvctl.cluster.processes.readiness import sees
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import WaitTimeoutError
-from kvctl.output.text.counts import counted
+from kvctl.text.plural import counted
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (

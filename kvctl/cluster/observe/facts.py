@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.output.documents.cluster import NodeDocument, StatusDocument, UpDocument
+from kvctl.schemas.cluster import NodeDocument, StatusDocument, UpDocument
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot

@@ -1,7 +1,7 @@
 """What all nodes have written, merged by time: their logs and their events.
 
 Each node writes in its own directory, so this can be read while the node is dead. Whoever follows
-the files loses nothing over restarts and rotations (`kvctl.output.text.rotated_lines`).
+the files loses nothing over restarts and rotations (`kvctl.cluster.monitoring.log_tail`).
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
 from operator import attrgetter
 
+from kvctl.cluster.monitoring.log_tail import RotatedLines, lines_in
 from kvctl.cluster.node_names import chosen_nodes
 from kvctl.cluster_directory import ClusterDirectory
-from kvctl.output.text.rotated_lines import RotatedLines, lines_in
 from kvctl_node.config.node_directory import EVENT_FILE
 from kvctl_node.protocol.events import NodeEvent, read_event
 

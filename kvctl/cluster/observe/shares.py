@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 
 from msgspec import UNSET
 
-from kvctl.output.documents.cluster import OwnerDocument, PlaceDocument, RingDocument, SlotDocument
+from kvctl.schemas.cluster import OwnerDocument, PlaceDocument, RingDocument, SlotDocument
 from kvctl_node.config import ClusterConfig
 from kvctl_node.ownership.ring.ownership import ownership
 from kvctl_node.ownership.ring.partition_map import PartitionMap

@@ -19,7 +19,7 @@ from kvctl.cluster.processes.node_processes import (
     module_options,
 )
 from kvctl.errors import ClusterUnreachableError
-from kvctl.output.text import node_names
+from kvctl.text import node_names
 from kvctl_node import VERSION
 from kvctl_node.protocol.codec import PROTOCOL_VERSION
 

@@ -30,7 +30,7 @@ from kvctl.cluster.processes.node_processes import (
 )
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import AlreadyRunningError
-from kvctl.output.text.escaping import command, quoted
+from kvctl.text.escaping import command, quoted
 from kvctl_node.errors import StoreError
 
 _NOTICE_S = 5.0

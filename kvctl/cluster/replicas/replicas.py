@@ -18,8 +18,8 @@ from kvctl.cluster.replicas.comparisons import Rows, compare, repair, repair_cen
 from kvctl.cluster.replicas.records.loading import delete_found
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import ClusterUnreachableError
-from kvctl.output.documents.replication import HintsDocument
-from kvctl.output.text.name_lists import split_list
+from kvctl.schemas.replication import HintsDocument
+from kvctl.text.node_names import split_list
 from kvctl_node.config.data_centers import no_such_center
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (

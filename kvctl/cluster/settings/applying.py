@@ -24,7 +24,7 @@ from kvctl.cluster.observe.ask_nodes import AdminConnections
 from kvctl.cluster.processes.node_processes import running_among
 from kvctl.cluster.settings.config_changes import APPLIED_AT_START, setting_values, with_setting
 from kvctl.cluster.settings.guarantees.quorums import changed_live
-from kvctl.output.documents.settings import QuorumChange
+from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.client_messages import ClientSetQuorum, QuorumSet
 

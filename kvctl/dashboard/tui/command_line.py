@@ -11,8 +11,8 @@ from collections.abc import Iterable, Sequence
 
 from kvctl.dashboard.tui.actions.commands import COMMANDS, Meaning, meaning
 from kvctl.dashboard.view.picture.state import ClusterView
-from kvctl.output.text.command_lines import command_line
-from kvctl.output.text.shell_words import words_of
+from kvctl.text.command_hints import command_line
+from kvctl.text.shell_split import words_of
 from kvctl_node.config.unknown_names import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 

@@ -11,7 +11,7 @@ from kvctl.dashboard.view.picture.condition import conditions_of, phis_of, unpro
 from kvctl.dashboard.view.picture.state import ClusterView, Condition
 from kvctl.dashboard.view.questions.moves import Moves, moves_in
 from kvctl.dashboard.view.questions.quorum_outlook import Service, outlook_of, served_by
-from kvctl.output.documents.faults import ClusterOutlook
+from kvctl.schemas.faults import ClusterOutlook
 
 
 @dataclass(frozen=True)

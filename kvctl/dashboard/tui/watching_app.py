@@ -54,8 +54,8 @@ from kvctl.dashboard.view.feeds.recording import ReplayFeed
 from kvctl.dashboard.view.picture.observation import NodeAnswered, NodeSilent, Observation
 from kvctl.dashboard.view.picture.reduce import reduce
 from kvctl.dashboard.view.picture.state import ClusterView
-from kvctl.output.text.command_lines import command_line
-from kvctl.output.text.node_names import still_run
+from kvctl.text.command_hints import command_line
+from kvctl.text.node_names import still_run
 from kvctl_node import VERSION
 from kvctl_node.errors import StoreError
 

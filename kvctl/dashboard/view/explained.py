@@ -21,10 +21,10 @@ from kvctl.dashboard.view.picture.state import ClusterView, Condition
 from kvctl.dashboard.view.questions.event_words import ABSENCE, incidents, member_of, reason_in
 from kvctl.dashboard.view.questions.merkle_descent import Level, LevelSeen, Pair, TreePosition
 from kvctl.dashboard.view.questions.sibling_clocks import common_past
-from kvctl.output.text.cells import cut_middle, steady
-from kvctl.output.text.counts import counted
-from kvctl.output.text.durations import format_duration
-from kvctl.output.text.node_names import listed_names, natural_order, still_run
+from kvctl.text.durations import format_duration
+from kvctl.text.node_names import listed_names, natural_order, still_run
+from kvctl.text.plural import counted
+from kvctl.text.width import cut_middle, steady
 from kvctl_node import VERSION
 from kvctl_node.config import QuorumConfig
 from kvctl_node.ownership.ring.key_hash import LEAVES_PER_PARTITION, leaf_of

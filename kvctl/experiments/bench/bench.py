@@ -29,7 +29,7 @@ from kvctl.experiments.bench.workload import (
     WorkloadOptions,
 )
 from kvctl.experiments.bench.yardstick import Yardstick, await_quiet, measure_echo
-from kvctl.output.documents.experiments import BenchDocument
+from kvctl.schemas.reports import BenchDocument
 from kvctl_node.errors import StoreError
 from kvctl_node.runtime.open_files import allow_open_files
 

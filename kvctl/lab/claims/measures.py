@@ -14,7 +14,7 @@ from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.lab.claims.judgement import describe, judge
 from kvctl.lab.steps.message_words import HINTS, MERKLE, REQUESTS, copy_text, listed
 from kvctl.lab.steps.watched_cluster import WatchedCluster
-from kvctl.output.text.counts import counted
+from kvctl.text.plural import counted
 from kvctl_node.causality.siblings import decode_object
 from kvctl_node.ownership.ring.key_hash import partition_of
 from kvctl_node.protocol.client_messages import ClientPut

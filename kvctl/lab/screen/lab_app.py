@@ -28,7 +28,7 @@ from kvctl.lab.screen.lab_view import LabFeed
 from kvctl.lab.steps.air import quoted
 from kvctl.lab.steps.grammar import STEPS
 from kvctl.lab.steps.run import Run, Taken
-from kvctl.output.text.counts import counted
+from kvctl.text.plural import counted
 from kvctl_node.errors import StoreError
 
 SAVE = ("save FILE", "Save the run as a lab script.")

@@ -14,7 +14,7 @@ from typing import TypeVar
 from kvctl.experiments.check.checkers.fewest_parts import fewest
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.stepped_cluster import STEP_S
-from kvctl.output.text.durations import parse_duration
+from kvctl.text.durations import parse_duration
 from kvctl_node.errors import StoreError
 
 AnyRun = TypeVar("AnyRun", bound=Run)

@@ -12,7 +12,7 @@ from kvctl.cluster.node_names import nodes_by_center
 from kvctl.lab.shell.outcome import Outcome
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.usage import Words
-from kvctl.output.documents.faults import FaultsDocument, HealedDocument, InjectedDocument
+from kvctl.schemas.faults import FaultsDocument, HealedDocument, InjectedDocument
 from kvctl_node.errors import InvalidRequestError
 
 Command = tuple[str, Callable[[Words], Outcome]]

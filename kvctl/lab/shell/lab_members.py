@@ -17,13 +17,8 @@ from kvctl.lab.steps.lab_nodes import LabNodes
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.usage import Words
 from kvctl.lab.virtual_hosts import Host
-from kvctl.output.documents.cluster import (
-    ChangesDocument,
-    NodeDocument,
-    PlanDocument,
-    StatusDocument,
-)
-from kvctl.output.text.name_lists import split_list
+from kvctl.schemas.cluster import ChangesDocument, NodeDocument, PlanDocument, StatusDocument
+from kvctl.text.node_names import split_list
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import CHANGES, NoArguments

@@ -29,10 +29,10 @@ from kvctl.lab.steps.message_words import copy_text
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.usage import Words, read_words
 from kvctl.lab.virtual_cluster import done
-from kvctl.output.documents.cluster import BeliefDocument, GossipDocument
-from kvctl.output.documents.replication import RepairDocument
-from kvctl.output.text.command_lines import wants_json
-from kvctl.output.text.name_lists import split_list
+from kvctl.schemas.cluster import BeliefDocument, GossipDocument
+from kvctl.schemas.replication import RepairDocument
+from kvctl.text.command_hints import wants_json
+from kvctl.text.node_names import split_list
 from kvctl_node.causality.context_token import token_to_text
 from kvctl_node.causality.siblings import is_deleted
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError

@@ -22,8 +22,8 @@ from kvctl.lab.steps.settings import read_pairs
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.lab.steps.usage import StepError, Words
 from kvctl.lab.virtual_hosts import DeathStep
-from kvctl.output.text.counts import counted
-from kvctl.output.text.durations import format_duration, parse_duration
+from kvctl.text.durations import format_duration, parse_duration
+from kvctl.text.plural import counted
 from kvctl_node.causality.siblings import is_deleted
 from kvctl_node.config import QuorumConfig, QuorumMode
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, MERKLE, REPAIR

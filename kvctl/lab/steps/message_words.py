@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 
-from kvctl.output.text.counts import counted
-from kvctl.output.text.escaping import printable
+from kvctl.text.escaping import printable
+from kvctl.text.plural import counted
 from kvctl_node.causality.siblings import decode_object
 from kvctl_node.membership.digest import decode_digest
 from kvctl_node.membership.member import StateKey, decode_accused, member_id

@@ -6,7 +6,7 @@ from kvctl.lab.steps.message_words import text_of
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.lab.virtual_hosts import Host
-from kvctl.output.documents.lab import LabCopy, LabDocument, LabMessage, LabNode, LabStep
+from kvctl.schemas.lab import LabCopy, LabDocument, LabMessage, LabNode, LabStep
 from kvctl_node.causality.causal_context import fold_version
 from kvctl_node.causality.siblings import decode_object
 

@@ -27,8 +27,8 @@ from kvctl.lab.steps.usage import StepError
 from kvctl.lab.steps.watched_cluster import CRASH_POINTS, WatchedCluster
 from kvctl.lab.virtual_client import VirtualClient
 from kvctl.lab.virtual_hosts import WALL_START_MS, DeathStep
-from kvctl.output.text.counts import counted
-from kvctl.output.text.durations import format_duration
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CANCEL, CHANGE, CHANGES, LOST, NoArguments

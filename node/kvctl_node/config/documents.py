@@ -13,7 +13,7 @@ each of them into words, and `unknown_names` says what a name with a typo was me
     except UNREADABLE as error:
         raise ConfigError(f"{path} is no document: {why_unreadable(error, data)}.") from error
 
-A stream of many documents is `kvctl.output.text.json_texts`.
+A stream of many documents is `kvctl.text.json_stream`.
 """
 
 from __future__ import annotations

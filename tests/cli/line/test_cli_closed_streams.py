@@ -10,8 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.output.terminal.progress import Progress
-from kvctl.output.terminal.streams import ReaderGoneError, print_error
+from kvctl.terminal.progress import Progress
+from kvctl.terminal.streams import ReaderGoneError, print_error
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command, CommandResult, without_reader
 from tests.cli.fake_client import FakeClient, stored

@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.cluster.cluster import Cluster
 from kvctl.errors import ClusterUnreachableError
-from kvctl.output.text.command_lines import wants_json
+from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import IndeterminateError
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from kvctl.cli.command_table import COMMANDS
-from kvctl.output.text.command_lines import CLUSTERLESS, for_cluster, kvctl_command
-from kvctl.output.text.prose import rows_of
+from kvctl.text.command_hints import CLUSTERLESS, for_cluster, kvctl_command
+from kvctl.text.wrap import rows_of
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored
 from tests.cli.hostile_keys import HOSTILE_KEYS, OTHER_COMMAND

@@ -9,8 +9,8 @@ import pytest
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.faults.injection import Healed, Network
 from kvctl.cluster_directory import ClusterDirectory
-from kvctl.output.terminal.output import VALUE_SHOWN_CHARS, Output, OutputFormat, Table
-from kvctl.output.text.escaping import printable
+from kvctl.terminal.output import VALUE_SHOWN_CHARS, Output, OutputFormat, Table
+from kvctl.text.escaping import printable
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.cli.cli_run import Command

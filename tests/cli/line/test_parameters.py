@@ -17,9 +17,9 @@ from kvctl.cli.invocation import GlobalOptions, all_commands
 from kvctl.cli.parameters import MAY_BE_EMPTY, Between, Milliseconds, Parameter, Seconds, Share
 from kvctl.cluster.disk.locking import hold_lock, read_holder
 from kvctl.errors import HomeError, NodeStartError
-from kvctl.output.terminal.output import one_line
-from kvctl.output.text.durations import format_duration, parse_duration
-from kvctl.output.text.escaping import printable
+from kvctl.terminal.output import one_line
+from kvctl.text.durations import format_duration, parse_duration
+from kvctl.text.escaping import printable
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient

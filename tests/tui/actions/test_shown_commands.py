@@ -26,10 +26,10 @@ from kvctl.dashboard.tui.command_line import IN_A_SHELL, parse_command
 from kvctl.dashboard.tui.pages import PAGES
 from kvctl.dashboard.view.picture.observation import KeyConflict, VersionSeen
 from kvctl.dashboard.view.questions.partition_plan import whole
-from kvctl.output.text.cells import width_of
-from kvctl.output.text.command_lines import command_line
-from kvctl.output.text.prose import command_rows
-from kvctl.output.text.shell_words import words_of
+from kvctl.text.command_hints import command_line
+from kvctl.text.shell_split import words_of
+from kvctl.text.width import width_of
+from kvctl.text.wrap import command_rows
 from kvctl_node.errors import InvalidRequestError
 from tests.tui.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.tui.pages.evil_text import KEYS

@@ -19,7 +19,7 @@ from kvctl.cli.app import main
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.observe.facts import DEAD, UP
 from kvctl.dashboard.view.feeds.recorder import Recorder
-from kvctl.output.terminal.screen import check_terminal
+from kvctl.terminal.tty import check_terminal
 from kvctl_node.errors import InvalidRequestError
 from tests.tui.dashboard_pilot import busy_cluster
 from tests.tui.doors.terminal import Terminal

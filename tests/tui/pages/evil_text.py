@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from wcwidth import wcswidth
 
-from kvctl.output.text.cells import steady
+from kvctl.text.width import steady
 
 FAMILY = "fam\U0001f468\u200d\U0001f469\u200d\U0001f467"
 CLEARS = "a\x1b[2J\x1b]0;pwned\a"

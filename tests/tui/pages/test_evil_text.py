@@ -30,7 +30,7 @@ from kvctl.dashboard.view.picture.observation import (
     VersionSeen,
 )
 from kvctl.dashboard.view.questions.merkle_descent import KeySeen, Level, LevelSeen, TreePosition
-from kvctl.output.text.cells import cut, steady
+from kvctl.text.width import cut, steady
 from kvctl_node.errors import UnavailableError
 from tests.tui.dashboard_pilot import NOW_MS, Dashboard, FakeReader, busy_cluster, run_dashboard
 from tests.tui.pages.evil_text import KEYS, flaws

@@ -21,8 +21,8 @@ from kvctl.cli.demos.scenario import Scenario, parse_scenario
 from kvctl.cli.demos.stage import Stage, home_set_to, standing_stage
 from kvctl.cli.demos.telling.narrator import Narrator
 from kvctl.errors import ClusterNotFoundError, ContradictionError
-from kvctl.output.terminal.output import Output, OutputFormat
-from kvctl.output.text.escaping import command, printable
+from kvctl.terminal.output import Output, OutputFormat
+from kvctl.text.escaping import command, printable
 
 
 @pytest.fixture(autouse=True)

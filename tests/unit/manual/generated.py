@@ -36,8 +36,8 @@ from kvctl.experiments.check.run.workloads import WORKLOADS
 from kvctl.lab.claims.measures import MEASURES
 from kvctl.lab.examples import EXAMPLES, summary_of
 from kvctl.lab.steps.grammar import STEPS
-from kvctl.output.documents.document import class_definition, fields_of
-from kvctl.output.text.manual_pages import page_files
+from kvctl.manual.pages import page_files
+from kvctl.schemas.base import class_definition, fields_of
 from kvctl_node import config
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import FailureKind

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.output.text.escaping import command, printable, printable_json, quoted
+from kvctl.text.escaping import command, printable, printable_json, quoted
 
 BASH = shutil.which("bash")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.output.text.node_names import listed_names, natural_order
+from kvctl.text.node_names import listed_names, natural_order
 
 
 def test_numbers_at_the_end_count_as_numbers() -> None:

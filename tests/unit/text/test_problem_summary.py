@@ -1,6 +1,6 @@
 """Problems in an input file are reported once per cause."""
 
-from kvctl.output.text.problem_summary import CAUSES_MAX, ProblemSummary
+from kvctl.text.problem_summary import CAUSES_MAX, ProblemSummary
 
 
 def test_an_empty_summary_is_false_and_has_no_lines() -> None:

@@ -20,10 +20,10 @@ from kvctl.cluster.replicas.records.backups import (
     write_backup,
 )
 from kvctl.errors import ExitCode
-from kvctl.output.terminal.output import Table
-from kvctl.output.terminal.progress import Progress
-from kvctl.output.text.counts import counted
-from kvctl.output.text.escaping import command as command_words
+from kvctl.terminal.output import Table
+from kvctl.terminal.progress import Progress
+from kvctl.text.escaping import command as command_words
+from kvctl.text.plural import counted
 
 
 @command("backup")

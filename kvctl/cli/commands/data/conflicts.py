@@ -29,8 +29,8 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, Explain, Key, Limit, Prefix, Via, refuse_together
 from kvctl.client import GetResult
 from kvctl.errors import ExitCode, KvctlError
-from kvctl.output.terminal.output import Output, OutputFormat, Table, one_line
-from kvctl.output.terminal.streams import print_error_lines
+from kvctl.terminal.output import Output, OutputFormat, Table, one_line
+from kvctl.terminal.streams import print_error_lines
 from kvctl_node.errors import InvalidRequestError
 
 TABLE_ROWS_MAX = 1000

@@ -20,8 +20,8 @@ from kvctl.cli.habits import hint_for_pattern
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, ReadQuorum, RequestMode, Trace, Via
 from kvctl.errors import ConflictError, ExitCode
-from kvctl.output.terminal.output import OutputFormat, one_line
-from kvctl.output.text.command_lines import kvctl_command
+from kvctl.terminal.output import OutputFormat, one_line
+from kvctl.text.command_hints import kvctl_command
 
 if TYPE_CHECKING:
     from kvctl.client import GetResult

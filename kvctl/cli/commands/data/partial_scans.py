@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import Annotated
 
 from kvctl.client import ScanGaps
-from kvctl.output.terminal.output import Output
+from kvctl.terminal.output import Output
 from kvctl_node.errors import OverloadedError, UnavailableError
 
 Partial = Annotated[

@@ -32,7 +32,7 @@ from kvctl.client.client_clock import monotonic
 from kvctl.client.request import PendingGet, PendingPut
 from kvctl.cluster.observe.ask_nodes import looks
 from kvctl.cluster.observe.node_commands import NodeCommands
-from kvctl.output.terminal.streams import print_error
+from kvctl.terminal.streams import print_error
 from kvctl_node.protocol.client_messages import ClientPut, GetDone, PutDone
 from kvctl_node.protocol.otlp import Span, SpanKind, Value, trace_line
 from kvctl_node.protocol.trace_messages import (

@@ -8,8 +8,8 @@ from kvctl.cli.commands.data.partial_scans import Partial, reporting_gaps
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, Limit, Prefix, ReadQuorum, Via
 from kvctl.errors import ConflictError
-from kvctl.output.terminal.output import one_line
-from kvctl.output.text.counts import counted
+from kvctl.terminal.output import one_line
+from kvctl.text.plural import counted
 
 _CONFLICTS_NAMED = 10
 """Keys with siblings that a scan warns of one by one; then it only counts them."""

@@ -31,9 +31,9 @@ from kvctl.cluster.replicas.records.read_ahead import in_ring_order
 from kvctl.cluster.replicas.records.record_lines import record_document
 from kvctl.errors import ExitCode
 from kvctl.experiments.check.targets.store_client import EXPIRY, StoreClient
-from kvctl.output.terminal.progress import Progress
-from kvctl.output.terminal.streams import open_stdin
-from kvctl.output.text.counts import counted
+from kvctl.terminal.progress import Progress
+from kvctl.terminal.streams import open_stdin
+from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError
 
 _InFlight = Annotated[

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 from kvctl.cli.invocation import Invocation
 from kvctl.cluster.settings.guarantees.overlap import overlap
 from kvctl.errors import ExitCode, KvctlError
-from kvctl.output.terminal.output import Table
-from kvctl.output.text.command_lines import kvctl_command
-from kvctl.output.text.counts import counted
+from kvctl.terminal.output import Table
+from kvctl.text.command_hints import kvctl_command
+from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from kvctl.cli.options import (
     WriteQuorum,
     refuse_together,
 )
-from kvctl.output.terminal.streams import open_stdin
+from kvctl.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError, TooLargeError
 
 _HINT_NO_VALUE = "use `kvctl put KEY VALUE`, or `kvctl put KEY -` to read from a file or pipe"

@@ -15,8 +15,8 @@ from kvctl.errors import ExitCode
 from kvctl.experiments.bench.bench import BenchReport, remove_keys, run_bench
 from kvctl.experiments.bench.worker import WorkerOrder
 from kvctl.experiments.bench.workload import WorkloadOptions
-from kvctl.output.terminal.output import OutputFormat, Table
-from kvctl.output.text.counts import counted
+from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError
 
 KEYS_LEFT = "the benchmark keys are still in the store; run `kvctl bench --cleanup` to delete them"

@@ -41,9 +41,9 @@ from kvctl.experiments.check.run.plan import USUAL_NODES, Plan
 from kvctl.experiments.check.run.trial import Moment
 from kvctl.experiments.check.run.workloads import WORKLOADS, workload_named
 from kvctl.experiments.check.verdict import result_labels, summary_lines, tolerated_note
-from kvctl.output.terminal.output import Columns, OutputFormat, Table
-from kvctl.output.terminal.progress import Progress
-from kvctl.output.terminal.streams import open_stdin
+from kvctl.terminal.output import Columns, OutputFormat, Table
+from kvctl.terminal.progress import Progress
+from kvctl.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError
 
 COUNT_EVERY_S = 2.0

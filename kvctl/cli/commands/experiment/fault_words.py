@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterable
 
 from kvctl.cluster.faults.fault_links import link_words
-from kvctl.output.text.durations import format_duration
+from kvctl.text.durations import format_duration
 from kvctl_node.protocol.link_fault import LinkFault
 
 LINKS_SHOWN_MAX = 6

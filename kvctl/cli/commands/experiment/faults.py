@@ -22,14 +22,9 @@ from kvctl.cluster.node_names import nodes_by_center, nodes_meant
 from kvctl.dashboard.view.picture.center_quorum import quorum_within
 from kvctl.dashboard.view.picture.condition import reach_of
 from kvctl.dashboard.view.questions.quorum_outlook import cluster_outlook, describe_side
-from kvctl.output.documents.faults import (
-    ClusterOutlook,
-    FaultsDocument,
-    HealedDocument,
-    InjectedDocument,
-)
-from kvctl.output.terminal.output import Columns, Table
-from kvctl.output.text.name_lists import split_list
+from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
+from kvctl.terminal.output import Columns, Table
+from kvctl.text.node_names import split_list
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link

@@ -26,11 +26,11 @@ from kvctl.lab.steps.run import Taken
 from kvctl.lab.steps.script import Script, read_script
 from kvctl.lab.steps.settings import read_settings
 from kvctl.lab.steps.state import document_of, messages_of
-from kvctl.output.documents.lab import LabPuzzle, LabPuzzles, LabStep, LabWay
-from kvctl.output.terminal.output import Columns, Output, OutputFormat, Table
-from kvctl.output.terminal.progress import Progress
-from kvctl.output.terminal.screen import check_terminal
-from kvctl.output.text.counts import counted
+from kvctl.schemas.lab import LabPuzzle, LabPuzzles, LabStep, LabWay
+from kvctl.terminal.output import Columns, Output, OutputFormat, Table
+from kvctl.terminal.progress import Progress
+from kvctl.terminal.tty import check_terminal
+from kvctl.text.plural import counted
 from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
 from kvctl_node.errors import InvalidRequestError
 

@@ -10,8 +10,8 @@ import msgspec
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.parameters import Between
 from kvctl.cluster.autoscale.state import AutoscaleDocument
-from kvctl.output.terminal.output import OutputFormat, Table
-from kvctl.output.text.durations import format_duration
+from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.durations import format_duration
 
 
 @command("on")

@@ -32,10 +32,10 @@ from kvctl.cluster.settings.guarantees.quorums import explain as explain_quorum
 from kvctl.cluster.settings.guarantees.quorums import explain_levels, leaves_out_earlier_writes
 from kvctl.cluster_directory import open_cluster
 from kvctl.errors import ClusterNotFoundError, ExitCode, KvctlError
-from kvctl.output.documents.settings import ConfigCheckDocument, SettingDocument
-from kvctl.output.terminal.output import OutputFormat, Table
-from kvctl.output.text.counts import counted
-from kvctl.output.text.escaping import printable
+from kvctl.schemas.settings import ConfigCheckDocument, SettingDocument
+from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.escaping import printable
+from kvctl.text.plural import counted
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.config_file import load_config
 from kvctl_node.config.data_centers import majority

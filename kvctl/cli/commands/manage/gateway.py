@@ -12,7 +12,7 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.parameters import Between
 from kvctl.cluster.gateway.settings import GatewaySettings, read_settings
 from kvctl.errors import ExitCode
-from kvctl.output.terminal.output import Document, Table
+from kvctl.terminal.output import Document, Table
 
 
 @command("redis")

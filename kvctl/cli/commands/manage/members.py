@@ -17,10 +17,10 @@ from kvctl.cluster.members.members import MOVE_TIMEOUT_S, Members
 from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing, reweighing
 from kvctl.cluster.processes.foreground import ended_like_interrupts
 from kvctl.errors import AlreadyRunningError, ContradictionError, ExitCode, NameTakenError
-from kvctl.output.documents.cluster import ChangesDocument, PlanDocument
-from kvctl.output.terminal.output import Document, OutputFormat, Table
-from kvctl.output.text.counts import counted
-from kvctl.output.text.durations import format_duration
+from kvctl.schemas.cluster import ChangesDocument, PlanDocument
+from kvctl.terminal.output import Document, OutputFormat, Table
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import PlanAnswer

@@ -15,8 +15,8 @@ from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cluster.cluster import Cluster
 from kvctl.errors import ClusterNotFoundError
-from kvctl.output.terminal.output import OutputFormat, Table
-from kvctl.output.text.durations import format_duration
+from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.durations import format_duration
 from kvctl_node.errors import InvalidRequestError
 
 Nodes = Annotated[

@@ -24,10 +24,10 @@ from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.cluster.settings.up_options import UpOptions
 from kvctl.cluster_directory import cluster_names
 from kvctl.errors import ExitCode
-from kvctl.output.documents.cluster import UpDocument
-from kvctl.output.terminal.output import Columns, Table
-from kvctl.output.text.counts import counted
-from kvctl.output.text.durations import format_duration
+from kvctl.schemas.cluster import UpDocument
+from kvctl.terminal.output import Columns, Table
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
 from kvctl_node.config.config_file import load_config
 
 

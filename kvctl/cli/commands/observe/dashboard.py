@@ -30,8 +30,8 @@ from kvctl.dashboard.view.feeds.live_feed import LiveFeed
 from kvctl.dashboard.view.feeds.recorder import Recorder
 from kvctl.dashboard.view.feeds.recording import ReplayFeed, read_recording
 from kvctl.errors import ExitCode
-from kvctl.output.terminal.screen import check_terminal
-from kvctl.output.text.counts import counted
+from kvctl.terminal.tty import check_terminal
+from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:

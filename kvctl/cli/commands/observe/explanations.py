@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from kvctl.dashboard.view.questions.event_words import listed_with_and
-from kvctl.output.documents.cluster import GossipDocument, RingDocument
-from kvctl.output.documents.replication import HintsDocument
-from kvctl.output.text.command_lines import kvctl_command
-from kvctl.output.text.counts import counted
-from kvctl.output.text.durations import format_duration
+from kvctl.schemas.cluster import GossipDocument, RingDocument
+from kvctl.schemas.replication import HintsDocument
+from kvctl.text.command_hints import kvctl_command
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
 from kvctl_node.config import QuorumConfig
 from kvctl_node.ownership.ring.key_hash import hash_of
 from kvctl_node.ownership.ring.partition_map import PartitionMap

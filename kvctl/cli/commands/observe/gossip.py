@@ -18,9 +18,9 @@ from kvctl.cluster.observe.node_files import events_told
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.dashboard.view.drawing.space_time import clock_time
 from kvctl.dashboard.view.questions.event_words import listed_with_and
-from kvctl.output.documents.cluster import BeliefDocument, GossipDocument, WaitDocument
-from kvctl.output.terminal.output import Table
-from kvctl.output.text.durations import format_duration
+from kvctl.schemas.cluster import BeliefDocument, GossipDocument, WaitDocument
+from kvctl.terminal.output import Table
+from kvctl.text.durations import format_duration
 from kvctl_node.protocol.admin_messages import GOSSIP, NoArguments
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault

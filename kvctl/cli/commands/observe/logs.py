@@ -29,8 +29,8 @@ from kvctl.dashboard.view.feeds.pace import found_nothing
 from kvctl.dashboard.view.questions.event_words import details_of
 from kvctl.dashboard.view.questions.happened_before import SHIVIZ_PATTERN, key_of, shiviz_log
 from kvctl.errors import ClusterNotFoundError
-from kvctl.output.terminal.output import DIAGRAMS, OutputFormat, one_line
-from kvctl.output.terminal.streams import pause_while_read
+from kvctl.terminal.output import DIAGRAMS, OutputFormat, one_line
+from kvctl.terminal.streams import pause_while_read
 from kvctl_node.config.node_directory import EVENT_FILE, LOG_FILE
 from kvctl_node.config.unknown_names import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError

@@ -15,10 +15,10 @@ from kvctl.cluster.replicas.comparisons import Rows
 from kvctl.dashboard.view.feeds.merkle_lookup import look_into
 from kvctl.dashboard.view.questions.merkle_descent import KeySeen, Level, Pair, TreePosition
 from kvctl.errors import ExitCode
-from kvctl.output.documents.replication import HintsDocument, RepairDocument
-from kvctl.output.terminal.output import Columns, OutputFormat, Table, cells_of, one_line
-from kvctl.output.text.counts import counted
-from kvctl.output.text.durations import format_duration
+from kvctl.schemas.replication import HintsDocument, RepairDocument
+from kvctl.terminal.output import Columns, OutputFormat, Table, cells_of, one_line
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
 KEYS_NAMED = 5

@@ -16,8 +16,8 @@ from kvctl.client.request_builder import check_key
 from kvctl.cluster.node_names import check_names, nodes_by_center, nodes_meant
 from kvctl.cluster.observe.shares import place_document, ring_document
 from kvctl.errors import ClusterUnreachableError
-from kvctl.output.documents.cluster import PlaceDocument, SlotDocument
-from kvctl.output.terminal.output import Columns, OutputFormat, Table, one_line
+from kvctl.schemas.cluster import PlaceDocument, SlotDocument
+from kvctl.terminal.output import Columns, OutputFormat, Table, one_line
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import UnavailableError
 from kvctl_node.ownership.ring.partition_map import PartitionMap

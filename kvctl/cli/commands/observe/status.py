@@ -9,8 +9,8 @@ from kvctl.cli.commands.experiment.fault_words import in_force_note
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cluster.observe.facts import ClusterStatus
 from kvctl.errors import ExitCode
-from kvctl.output.documents.cluster import StatusDocument
-from kvctl.output.terminal.output import Columns, OutputFormat, Table
+from kvctl.schemas.cluster import StatusDocument
+from kvctl.terminal.output import Columns, OutputFormat, Table
 
 STATUS_TIMEOUT_S = 1.0
 WATCH_INTERVAL_S = 1.0

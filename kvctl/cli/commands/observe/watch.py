@@ -27,14 +27,14 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between
 from kvctl.client import Client, GetResult
+from kvctl.cluster.monitoring.log_tail import RotatedLines
 from kvctl.cluster.observe.node_files import NodeFiles
 from kvctl.cluster_directory import ClusterDirectory
 from kvctl.dashboard.view.picture.event_sequence import EventPosition
 from kvctl.errors import MissedChangesError
-from kvctl.output.terminal.output import Output, one_line
-from kvctl.output.terminal.streams import pause_while_read
-from kvctl.output.text.counts import counted
-from kvctl.output.text.rotated_lines import RotatedLines
+from kvctl.terminal.output import Output, one_line
+from kvctl.terminal.streams import pause_while_read
+from kvctl.text.plural import counted
 from kvctl_node.config.node_directory import EVENT_FILE
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.events import NodeEvent, read_event

@@ -23,8 +23,8 @@ from kvctl.dashboard.view.questions.key_story import (
     writes_in,
 )
 from kvctl.errors import ClusterUnreachableError, ExitCode
-from kvctl.output.documents.data import StoryDocument, WriteDocument
-from kvctl.output.terminal.output import one_line
+from kvctl.schemas.data import StoryDocument, WriteDocument
+from kvctl.terminal.output import one_line
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.events import NodeEvent
 

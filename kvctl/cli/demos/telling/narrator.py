@@ -15,10 +15,10 @@ from collections.abc import Sequence
 from kvctl.cli.demos.claims.check import CheckResult, Verdict
 from kvctl.cli.demos.runner import Audience, Result, check_label, explained
 from kvctl.cli.demos.scenario import Question, Scenario
-from kvctl.output.terminal.output import Output
-from kvctl.output.terminal.streams import write_stderr
-from kvctl.output.text.durations import format_duration
-from kvctl.output.text.escaping import printable
+from kvctl.terminal.output import Output
+from kvctl.terminal.streams import write_stderr
+from kvctl.text.durations import format_duration
+from kvctl.text.escaping import printable
 
 WIDTH_MAX = 88
 _INDENT = "       "

@@ -22,7 +22,7 @@ from kvctl.cli.demos.scenario import Scenario
 from kvctl.cli.demos.stage import Stage
 from kvctl.dashboard.tui.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.tui.widgets.story_pane import Story
-from kvctl.output.terminal.output import Output
+from kvctl.terminal.output import Output
 
 OUTPUT_LINES_MAX = 4
 PAGES = {

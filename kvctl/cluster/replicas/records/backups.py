@@ -36,8 +36,8 @@ from kvctl.cluster.replicas.records.record_lines import (
     parse_kept,
     read_lines,
 )
-from kvctl.output.documents.data import BackupDocument
-from kvctl.output.text.json_texts import Text
+from kvctl.schemas.data import BackupDocument
+from kvctl.text.json_stream import Text
 from kvctl_node.causality.restored_object import KeptObject
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.documents import UNREADABLE

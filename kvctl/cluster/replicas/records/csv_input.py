@@ -31,7 +31,7 @@ from kvctl.cluster.replicas.records.entries import (
     shown_names,
 )
 from kvctl.cluster.replicas.records.input_stream import ENCODING_HINT
-from kvctl.output.text.counts import counted
+from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError
 
 CHARS_MAX = 32 * 1024 * 1024

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from itertools import chain
 from typing import IO, Any
 
-from kvctl.output.text.escaping import command
+from kvctl.text.escaping import command
 from kvctl_node.config.documents import ForeignEncodingError, unicode_encoding
 from kvctl_node.errors import InvalidRequestError
 

@@ -29,7 +29,7 @@ from kvctl.cluster.replicas.records.record_lines import (
     parse_record,
     read_lines,
 )
-from kvctl.output.text.json_texts import Text
+from kvctl.text.json_stream import Text
 from kvctl_node.errors import InvalidRequestError
 
 _Records = Iterable[LoadedRecord | InvalidRequestError]

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, ClassVar
 
 from kvctl.cluster.replicas.records.entries import Entry, LoadedRecord, shown
 from kvctl.errors import ClusterUnreachableError
-from kvctl.output.text.counts import counted
-from kvctl.output.text.durations import format_duration
-from kvctl.output.text.problem_summary import ProblemSummary
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
+from kvctl.text.problem_summary import ProblemSummary
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ not know such keys refuses it.
 
 `load` also reads what `get`, `scan` and `conflicts` print with `-o jsonl`: the fields are the same.
 It ignores unknown fields, with one warning for each name. How the records are laid out doesn't
-matter (`kvctl.output.text.json_texts`).
+matter (`kvctl.text.json_stream`).
 
 A key that is a number, or a value that is not a string, is stored as its JSON text. Numbers are
 never parsed, so they keep every digit.
@@ -32,8 +32,8 @@ from kvctl.cluster.replicas.records.entries import (
     shown_names,
 )
 from kvctl.cluster.replicas.records.input_stream import ENCODING_HINT
-from kvctl.output.text.escaping import command
-from kvctl.output.text.json_texts import UNCLOSED, Text, json_texts
+from kvctl.text.escaping import command
+from kvctl.text.json_stream import UNCLOSED, Text, json_texts
 from kvctl_node.causality.restored_object import KeptObject
 from kvctl_node.config.documents import UNREADABLE, why_unreadable
 from kvctl_node.errors import InvalidRequestError

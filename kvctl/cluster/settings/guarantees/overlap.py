@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.output.text.counts import counted
+from kvctl.text.plural import counted
 
 
 def overlap(n: int, r: int, w: int, mode: str) -> str:

@@ -20,9 +20,9 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from kvctl.errors import ContradictionError
-from kvctl.output.documents.settings import ExplainDocument, LevelDocument
-from kvctl.output.documents.settings import GuaranteeDocument as Guarantee
-from kvctl.output.text.counts import counted
+from kvctl.schemas.settings import ExplainDocument, LevelDocument
+from kvctl.schemas.settings import GuaranteeDocument as Guarantee
+from kvctl.text.plural import counted
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 

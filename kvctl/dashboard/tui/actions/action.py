@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from kvctl.dashboard.view.picture.observation import ProcessWord
 from kvctl.dashboard.view.picture.state import ClusterView
 from kvctl.dashboard.view.questions.quorum_outlook import describe_side, outlook_of
-from kvctl.output.documents.faults import ClusterOutlook
-from kvctl.output.text.cells import cut_middle, steady
+from kvctl.schemas.faults import ClusterOutlook
+from kvctl.text.width import cut_middle, steady
 from kvctl_node.config import QuorumConfig
 
 if TYPE_CHECKING:

@@ -20,10 +20,9 @@ from kvctl.dashboard.tui.actions.member_actions import change_members, wipe
 from kvctl.dashboard.tui.actions.requests import REQUEST_TIMEOUT_S, write
 from kvctl.dashboard.view.picture.observation import ProcessWord
 from kvctl.dashboard.view.picture.state import ClusterView
-from kvctl.output.text.command_lines import command_words
-from kvctl.output.text.counts import counted
-from kvctl.output.text.name_lists import split_list
-from kvctl.output.text.node_names import listed_names
+from kvctl.text.command_hints import command_words
+from kvctl.text.node_names import listed_names, split_list
+from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from kvctl.cluster.members import wanted
 from kvctl.dashboard.tui.actions.action import Action, ActionResult
-from kvctl.output.text.command_lines import command_words
-from kvctl.output.text.counts import counted
-from kvctl.output.text.node_names import listed_names
+from kvctl.text.command_hints import command_words
+from kvctl.text.node_names import listed_names
+from kvctl.text.plural import counted
 from kvctl_node.protocol.admin_messages import PlanAnswer
 
 if TYPE_CHECKING:

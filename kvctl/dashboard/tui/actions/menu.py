@@ -14,8 +14,8 @@ from kvctl.dashboard.tui.scene import Scene
 from kvctl.dashboard.tui.widgets.glyphs import state_text, style_of
 from kvctl.dashboard.view.picture.observation import OperationSeen, ProcessWord
 from kvctl.dashboard.view.picture.state import Condition
-from kvctl.output.text.durations import format_duration
-from kvctl.output.text.node_names import listed_names
+from kvctl.text.durations import format_duration
+from kvctl.text.node_names import listed_names
 
 
 class Choice(NamedTuple):

@@ -20,8 +20,8 @@ from kvctl.dashboard.tui.actions.requests import (
 )
 from kvctl.dashboard.view.picture.observation import KeyConflict, VersionSeen
 from kvctl.dashboard.view.questions.sibling_clocks import joined_lines, newest_of
-from kvctl.output.text.command_lines import command_words
-from kvctl.output.text.counts import counted
+from kvctl.text.command_hints import command_words
+from kvctl.text.plural import counted
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:

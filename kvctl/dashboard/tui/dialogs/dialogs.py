@@ -18,9 +18,9 @@ from kvctl.dashboard.tui.widgets.glyphs import DIM, WARN
 from kvctl.dashboard.tui.widgets.key_names import linked
 from kvctl.dashboard.tui.widgets.lines.prompt import Field
 from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
-from kvctl.output.text.cells import steady, width_of
-from kvctl.output.text.command_lines import command_line, command_words
-from kvctl.output.text.prose import command_rows
+from kvctl.text.command_hints import command_line, command_words
+from kvctl.text.width import steady, width_of
+from kvctl.text.wrap import command_rows
 
 COMMAND_WIDTH = 68
 """Width of a line in a dialog, in cells, on a screen of 72 columns."""

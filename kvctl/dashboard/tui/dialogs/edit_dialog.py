@@ -28,7 +28,7 @@ from kvctl.dashboard.tui.screens import Dialog
 from kvctl.dashboard.tui.widgets.glyphs import WARN
 from kvctl.dashboard.tui.widgets.key_names import linked
 from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
-from kvctl.output.text.cells import cut_middle, steady
+from kvctl.text.width import cut_middle, steady
 
 KEY_WIDTH_MAX = 48
 WAYS_OUT = linked(("ctrl+s", "save"), ("escape", "cancel"))

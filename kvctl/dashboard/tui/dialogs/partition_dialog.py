@@ -35,10 +35,10 @@ from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
 from kvctl.dashboard.view.picture.state import ClusterView, Condition
 from kvctl.dashboard.view.questions.partition_plan import GROUPS_MAX, PRESETS, whole
 from kvctl.dashboard.view.questions.quorum_outlook import describe_side, outlook_of
-from kvctl.output.documents.faults import SideOutlook
-from kvctl.output.text.cells import fitted, steady
-from kvctl.output.text.counts import counted
-from kvctl.output.text.prose import command_rows
+from kvctl.schemas.faults import SideOutlook
+from kvctl.text.plural import counted
+from kvctl.text.width import fitted, steady
+from kvctl.text.wrap import command_rows
 
 SIDES_SHOWN_MAX = 8
 CUT = glyphs.sign_of(Condition.CUT)[0]

@@ -24,8 +24,8 @@ from kvctl.dashboard.view.explained import Explanation, explain_siblings
 from kvctl.dashboard.view.picture.observation import ConflictsSeen, KeyConflict
 from kvctl.dashboard.view.picture.state import ClusterView
 from kvctl.dashboard.view.questions.sibling_clocks import newest_of
-from kvctl.output.text.command_lines import command_words
-from kvctl.output.text.counts import counted
+from kvctl.text.command_hints import command_words
+from kvctl.text.plural import counted
 from kvctl_node.errors import StoreError
 
 AGAIN_AFTER_MS = 15_000

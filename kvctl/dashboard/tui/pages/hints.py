@@ -14,8 +14,8 @@ from kvctl.dashboard.tui.widgets.tables.fixed_table import Cell, Column, Row, wi
 from kvctl.dashboard.tui.widgets.tables.sorted_table import SortedTable
 from kvctl.dashboard.view.drawing.sparkline import sparkline
 from kvctl.dashboard.view.picture.state import HISTORY_MAX, Condition, HintQueueView
-from kvctl.output.text.counts import counted
-from kvctl.output.text.node_names import natural_order
+from kvctl.text.node_names import natural_order
+from kvctl.text.plural import counted
 
 COLUMNS = (
     Column("HOLDER", 6),

@@ -48,7 +48,7 @@ from kvctl.dashboard.view.explained import explain_quorum
 from kvctl.dashboard.view.picture.center_quorum import CenterQuorum
 from kvctl.dashboard.view.picture.observation import OperationSeen
 from kvctl.dashboard.view.questions.key_walk import KeyWalk, walk_key
-from kvctl.output.text.cells import cut_middle, steady
+from kvctl.text.width import cut_middle, steady
 
 if TYPE_CHECKING:
     from kvctl.dashboard.tui.actions.menu import Menu

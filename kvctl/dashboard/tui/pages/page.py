@@ -25,7 +25,7 @@ from kvctl.dashboard.tui.widgets.key_names import Key, bindings_of
 from kvctl.dashboard.tui.widgets.tables.fixed_table import FixedTable
 from kvctl.dashboard.view.explained import explain_absence, explain_versions
 from kvctl.dashboard.view.picture.state import ClusterView
-from kvctl.output.text.manual_pages import section
+from kvctl.manual.pages import section
 
 if TYPE_CHECKING:
     from kvctl.dashboard.tui.actions.action import Action

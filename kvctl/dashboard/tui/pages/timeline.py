@@ -48,8 +48,8 @@ from kvctl.dashboard.view.questions.happened_before import (
     shiviz_log,
 )
 from kvctl.errors import HomeError
-from kvctl.output.text.cells import steady, width_of
-from kvctl.output.text.counts import counted
+from kvctl.text.plural import counted
+from kvctl.text.width import steady, width_of
 from kvctl_node.protocol.events import NodeEvent
 
 EVENTS_SHOWN_MAX = 500

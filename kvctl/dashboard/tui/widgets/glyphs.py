@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvctl.dashboard.view.picture.state import Condition
-from kvctl.output.text.cells import steady, width_of
+from kvctl.text.width import steady, width_of
 
 NODE_COLORS = (
     "#4e9bff",

@@ -32,7 +32,7 @@ from kvctl.dashboard.view.drawing.ring_raster import (
     ring_strip,
 )
 from kvctl.dashboard.view.questions.quorum_outlook import Service
-from kvctl.output.text.cells import cut, cut_middle, steady, width_of
+from kvctl.text.width import cut, cut_middle, steady, width_of
 
 STRIP_HEIGHT_MAX = 3
 """A lower pane shows the ring as a strip."""

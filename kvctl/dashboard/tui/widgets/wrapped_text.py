@@ -1,7 +1,7 @@
 """Lines of text, wrapped or cut; and text made safe to draw.
 
 Keys, values, names and logs may contain any character. Some control the terminal, some break lines,
-and some have an unknown width (`kvctl.output.text.cells`). Every widget that shows text shows these
+and some have an unknown width (`kvctl.text.width`). Every widget that shows text shows these
 characters as codes: `steady_text`.
 """
 
@@ -10,7 +10,7 @@ from __future__ import annotations
 from rich.text import Span, Text
 from textual.widgets import Static
 
-from kvctl.output.text.cells import steady
+from kvctl.text.width import steady
 
 
 def steady_text(line: Text) -> Text:

@@ -25,7 +25,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from kvctl.output.text.node_names import natural_order
+from kvctl.text.node_names import natural_order
 from kvctl_node.ownership.ring.partition_map import PartitionMap
 
 THICKNESS = 0.34

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from kvctl.dashboard.view.questions.happened_before import EventKey, causes, key_of
-from kvctl.output.text.escaping import printable
+from kvctl.text.escaping import printable
 from kvctl_node.protocol.events import NodeEvent
 
 DETAILS_CHARS = 60

@@ -20,9 +20,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kvctl.dashboard.view.questions.event_words import told_by
 from kvctl.dashboard.view.questions.happened_before import causes, key_of
-from kvctl.output.text.cells import fitted, steady, width_of
-from kvctl.output.text.escaping import printable
-from kvctl.output.text.node_names import natural_order
+from kvctl.text.escaping import printable
+from kvctl.text.node_names import natural_order
+from kvctl.text.width import fitted, steady, width_of
 from kvctl_node.protocol.events import NodeEvent
 
 _SUBJECT_FIELDS = ("member", "target", "peer", "primary", "to")

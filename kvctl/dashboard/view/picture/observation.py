@@ -14,7 +14,7 @@ from enum import Enum
 
 import msgspec
 
-from kvctl.output.documents.cluster import Placement
+from kvctl.schemas.cluster import Placement
 from kvctl_node.protocol.admin_messages import (
     ChangesAnswer,
     ComparisonRow,

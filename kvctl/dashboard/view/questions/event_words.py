@@ -19,9 +19,9 @@ from typing import Any
 
 import msgspec
 
-from kvctl.output.text.counts import counted
-from kvctl.output.text.escaping import printable
-from kvctl.output.text.node_names import listed_names
+from kvctl.text.escaping import printable
+from kvctl.text.node_names import listed_names
+from kvctl.text.plural import counted
 from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent
 
 ABSENCE = frozenset(("member_suspected", "member_down", "peer_unreachable"))

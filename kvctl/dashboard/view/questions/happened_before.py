@@ -22,8 +22,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 
-from kvctl.output.text.escaping import printable
-from kvctl.output.text.node_names import natural_order
+from kvctl.text.escaping import printable
+from kvctl.text.node_names import natural_order
 from kvctl_node.causality.trace_clock import EVENTS_PER_LIFE
 from kvctl_node.protocol.events import NodeEvent
 

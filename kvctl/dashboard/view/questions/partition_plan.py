@@ -14,7 +14,7 @@ from random import Random
 from typing import NamedTuple
 
 from kvctl.cluster.faults.fault_links import link_words
-from kvctl.output.text.command_lines import command_words
+from kvctl.text.command_hints import command_words
 
 BRIDGE = 0
 GROUPS_MAX = 9

@@ -34,8 +34,8 @@ from kvctl.dashboard.view.picture.condition import (
     unproven_copies,
 )
 from kvctl.dashboard.view.picture.state import ClusterView
-from kvctl.output.documents.faults import ClusterOutlook, SideOutlook
-from kvctl.output.text.node_names import listed_names, natural_order
+from kvctl.schemas.faults import ClusterOutlook, SideOutlook
+from kvctl.text.node_names import listed_names, natural_order
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.ownership.ring.partition_map import PartitionMap

@@ -21,7 +21,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from kvctl.dashboard.view.picture.observation import KeyConflict, VersionSeen
-from kvctl.output.text.node_names import natural_order
+from kvctl.text.node_names import natural_order
 
 
 class ClockEntry(NamedTuple):

@@ -15,7 +15,7 @@ import msgspec
 from kvctl.experiments.check.history.edn import EdnError, read_edn_entries
 from kvctl.experiments.check.history.operation import HistoryLine
 from kvctl.experiments.check.history.problems import HistoryError, Problem
-from kvctl.output.text.json_texts import json_texts
+from kvctl.text.json_stream import json_texts
 from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
 
 Entry = tuple[int, Any]

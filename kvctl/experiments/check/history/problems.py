@@ -10,7 +10,7 @@ import msgspec
 
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.experiments.check.history.operation import NEMESIS, HistoryLine, LineType, fault_note
-from kvctl.output.text.problem_summary import ProblemSummary
+from kvctl.text.problem_summary import ProblemSummary
 
 _TYPES = frozenset(LineType)
 

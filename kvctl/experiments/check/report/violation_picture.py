@@ -30,7 +30,7 @@ from kvctl.experiments.check.report.plots import (
     without_frame,
 )
 from kvctl.experiments.check.verdict import Violation
-from kvctl.output.text.node_names import natural_order
+from kvctl.text.node_names import natural_order
 
 OTHERS_MAX = 12
 """Maximum pale operations."""

@@ -10,7 +10,7 @@ from kvctl.experiments.check.run.checked_run import run_check
 from kvctl.experiments.check.run.fault_schedule import fault_kinds
 from kvctl.experiments.check.run.plan import Plan
 from kvctl.experiments.check.verdict import Verdict
-from kvctl.output.text.durations import parse_duration
+from kvctl.text.durations import parse_duration
 
 
 def verdict_on(

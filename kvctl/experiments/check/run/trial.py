@@ -32,7 +32,7 @@ from kvctl.experiments.check.run.plan import Plan
 from kvctl.experiments.check.run.workloads import WORKLOADS, Session, Step, Workload
 from kvctl.experiments.check.targets.store import Store
 from kvctl.experiments.check.targets.target import Target
-from kvctl.output.text.counts import counted
+from kvctl.text.plural import counted
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
 LOOK_EVERY_S = 0.25

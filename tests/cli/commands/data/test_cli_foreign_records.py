@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.output.text.escaping import quoted
+from kvctl.text.escaping import quoted
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 

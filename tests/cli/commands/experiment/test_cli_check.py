@@ -15,7 +15,7 @@ from kvctl.check import check
 from kvctl.cli.commands.experiment.check import FirstInterrupt
 from kvctl.experiments.check.run.directory import RunDirectory
 from kvctl.experiments.check.run.plan import Plan
-from kvctl.output.documents.experiments import VerdictDocument
+from kvctl.schemas.reports import VerdictDocument
 from tests.cli.cli_run import Command
 from tests.unit.experiments.check.told_histories import told
 

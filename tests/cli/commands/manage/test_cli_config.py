@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.settings.guarantees.quorums import explain, leaves_out_earlier_writes
-from kvctl.output.documents.settings import QuorumChange
+from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.config_file import load_config
 from tests.cli.cli_run import Command

@@ -24,7 +24,7 @@ from kvctl.cluster.observe.facts import (
 from kvctl.cluster.settings.up_options import UpOptions
 from kvctl.cluster_directory import open_cluster
 from kvctl.errors import ClusterUnreachableError
-from kvctl.output.documents.cluster import DownDocument
+from kvctl.schemas.cluster import DownDocument
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.errors import ClusterUnreachableError
-from kvctl.output.terminal.output import one_line
+from kvctl.terminal.output import one_line
 from tests.cli.cli_run import Command
 from tests.cli.hostile_keys import ESCAPES, NEW_LINE, assert_harmless
 

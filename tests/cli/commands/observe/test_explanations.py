@@ -19,7 +19,7 @@ from kvctl.cluster.settings.guarantees.quorums import explain_levels
 from kvctl.cluster.settings.up_options import UpOptions, new_config
 from kvctl.cluster_directory import cluster_directory
 from kvctl.dashboard.view.drawing.space_time import clock_time
-from kvctl.output.documents.cluster import (
+from kvctl.schemas.cluster import (
     Belief,
     BeliefDocument,
     GossipDocument,

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kvctl.cluster.observe.changes import changes_document
-from kvctl.output.documents.cluster import BlockedBy, MovingDocument
+from kvctl.schemas.cluster import BlockedBy, MovingDocument
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 
 NAMES = ("n1", "n2", "n3")

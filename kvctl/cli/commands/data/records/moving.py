@@ -16,10 +16,10 @@ from kvctl.cluster.replicas.records.loading import Loader, OnRefusal
 from kvctl.experiments.check.targets.store import bytes_of
 from kvctl.experiments.check.targets.store_client import connect_to
 from kvctl.experiments.check.targets.target import Asked
-from kvctl.output.documents.data import DefinitionDocument
-from kvctl.output.terminal.output import Table, one_line
-from kvctl.output.text.command_lines import kvctl_command
-from kvctl.output.text.counts import counted
+from kvctl.schemas.data import DefinitionDocument
+from kvctl.terminal.output import Table, one_line
+from kvctl.text.command_hints import kvctl_command
+from kvctl.text.plural import counted
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:

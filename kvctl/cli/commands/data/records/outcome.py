@@ -13,7 +13,7 @@ from kvctl.cli.invocation import Invocation
 from kvctl.cluster.replicas.records.entries import Entry, InputReport
 from kvctl.cluster.replicas.records.loading import Loader
 from kvctl.errors import ExitCode, exit_code_of
-from kvctl.output.terminal.streams import print_error
+from kvctl.terminal.streams import print_error
 from kvctl_node.errors import StoreError
 
 

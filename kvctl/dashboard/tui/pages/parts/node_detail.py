@@ -19,8 +19,8 @@ from kvctl.dashboard.tui.widgets.wrapped_text import TextPane
 from kvctl.dashboard.view.drawing.sparkline import sparkline
 from kvctl.dashboard.view.picture.state import NodeView
 from kvctl.dashboard.view.questions.load_history import recent_figures, steps_of
-from kvctl.output.text.counts import counted
-from kvctl.output.text.node_names import listed_names, natural_order
+from kvctl.text.node_names import listed_names, natural_order
+from kvctl.text.plural import counted
 from kvctl_node.protocol.status import StorageStats
 
 _LABEL_WIDTH = 12

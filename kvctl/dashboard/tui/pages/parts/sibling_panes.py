@@ -32,7 +32,7 @@ from kvctl.dashboard.view.questions.sibling_clocks import (
     common_past,
     shared_parts,
 )
-from kvctl.output.text.cells import cut, cut_middle, fitted, steady, width_of, wrapped
+from kvctl.text.width import cut, cut_middle, fitted, steady, width_of, wrapped
 
 COLUMN_WIDTH_MIN = 24
 BRIEF_WIDTH = 24

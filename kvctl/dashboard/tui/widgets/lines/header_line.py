@@ -12,9 +12,9 @@ from kvctl.dashboard.tui.widgets.glyphs import BAD, DIM, ELLIPSIS, OK, SEPARATOR
 from kvctl.dashboard.view.feeds.feed import FeedKind
 from kvctl.dashboard.view.picture.state import Condition
 from kvctl.dashboard.view.questions.moves import Moves
-from kvctl.output.text.cells import cut_middle, steady, width_of
-from kvctl.output.text.counts import counted
-from kvctl.output.text.durations import format_duration
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
+from kvctl.text.width import cut_middle, steady, width_of
 
 TRAIL_WIDTH_MIN = 8
 

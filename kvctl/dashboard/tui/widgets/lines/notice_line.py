@@ -13,7 +13,7 @@ from textual.timer import Timer
 
 from kvctl.dashboard.tui.widgets.glyphs import DIM
 from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
-from kvctl.output.text.cells import steady, width_of
+from kvctl.text.width import steady, width_of
 
 SHOWN_S = 30.0
 """Long enough to copy a command."""

@@ -18,7 +18,7 @@ from textual.suggester import Suggester
 from textual.widget import Widget
 from textual.widgets import Input, Static
 
-from kvctl.output.text.cells import MARKS_MAX, steady, width_of
+from kvctl.text.width import MARKS_MAX, steady, width_of
 
 SIGN = "?"
 

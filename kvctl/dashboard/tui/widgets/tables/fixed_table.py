@@ -24,7 +24,7 @@ from textual.message import Message
 from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
-from kvctl.output.text.cells import MARKS_MAX, fitted, steady
+from kvctl.text.width import MARKS_MAX, fitted, steady
 
 SCROLLBAR_WIDTH = 2
 """The width of the scroll bar, in cells."""

@@ -19,7 +19,7 @@ from textual.binding import Binding, BindingType
 from textual.events import Click
 
 from kvctl.dashboard.tui.widgets.tables.fixed_table import Cell, Column, FixedTable, Row
-from kvctl.output.text.node_names import natural_order
+from kvctl.text.node_names import natural_order
 
 _NUMBER = re.compile(r"[<>]?(\d+(?:\.\d+)?)(ms|[smhkBKMG%]?)")
 _UNITS = {"ms": 1e-3, "m": 60, "h": 3600, "k": 1e3, "K": 2**10, "M": 2**20, "G": 2**30}

@@ -36,7 +36,7 @@ from kvctl.experiments.check.targets.local_servers import LocalServers
 from kvctl.experiments.check.targets.store import Store, bytes_of
 from kvctl.experiments.check.targets.store_url import StoreUrl
 from kvctl.experiments.check.targets.target import IF_QUORUMS_MEET, IN_THE_END, Asked, Course
-from kvctl.output.text.durations import parse_duration
+from kvctl.text.durations import parse_duration
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.errors import InvalidRequestError, StoreError

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.output.text.escaping import command
-from kvctl.output.text.shell_words import words_of
+from kvctl.text.escaping import command
+from kvctl.text.shell_split import words_of
 
 
 @given(st.lists(st.text(st.characters(codec="utf-8")), min_size=1))

@@ -6,7 +6,7 @@ import sys
 import time
 from typing import Any
 
-from kvctl.output.terminal.output import drawing
+from kvctl.terminal.output import drawing
 
 REDRAW_INTERVAL_S = 0.1
 

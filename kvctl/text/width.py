@@ -22,7 +22,7 @@ from __future__ import annotations
 import unicodedata
 from functools import lru_cache
 
-from kvctl.output.text.escaping import code_of
+from kvctl.text.escaping import code_of
 
 MARKS_MAX = 3
 """Marks on one letter; more of them are drawn over the rows above and below."""

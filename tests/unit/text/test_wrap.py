@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.output.text.prose import rows_of
+from kvctl.text.wrap import rows_of
 
 TOLD = (
     "hint: kvctl resolve 'my cart' --pick n1:3 keeps that version; --value and --merge put another "

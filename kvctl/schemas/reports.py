@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from kvctl.output.documents.document import Document
+from kvctl.schemas.base import Document
 
 
 class BenchDocument(Document, kw_only=True):

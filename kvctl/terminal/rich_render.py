@@ -13,8 +13,8 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 from rich.text import Text
 
-from kvctl.output.terminal.streams import Stderr
-from kvctl.output.text.escaping import printable
+from kvctl.terminal.streams import Stderr
+from kvctl.text.escaping import printable
 
 _STYLES = {
     "up": "green",

@@ -7,7 +7,7 @@ from typing import Annotated
 import msgspec
 from msgspec import UNSET, Meta, UnsetType, convert
 
-from kvctl.output.documents.document import Document
+from kvctl.schemas.base import Document
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
 from kvctl_node.protocol.status import MemberBelief

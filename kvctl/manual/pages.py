@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-_TOPICS = Path(__file__).parents[2] / "cli" / "manual" / "topics"
+_TOPICS = Path(__file__).parents[1] / "cli" / "manual" / "topics"
 _COMMENT = re.compile(r"^<!-- .+ -->\n+", re.MULTILINE)
 """Around a table that is made from the code."""
 

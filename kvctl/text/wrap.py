@@ -6,9 +6,9 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from kvctl.output.text.cells import steady, width_of
-from kvctl.output.text.command_lines import QUOTED, command_line, of_cluster
-from kvctl.output.text.escaping import quoted
+from kvctl.text.command_hints import QUOTED, command_line, of_cluster
+from kvctl.text.escaping import quoted
+from kvctl.text.width import steady, width_of
 
 _INDENT = "  "
 _PIECE = re.compile(

@@ -7,7 +7,7 @@ from typing import Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from kvctl.output.documents.document import Document
+from kvctl.schemas.base import Document
 
 Dot = tuple[str, int]
 """Node and count: which write it is."""

@@ -5,7 +5,7 @@ Queues and pairs are printed as the nodes tell them.
 
 from __future__ import annotations
 
-from kvctl.output.documents.document import Document
+from kvctl.schemas.base import Document
 from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow
 
 

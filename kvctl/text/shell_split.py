@@ -1,7 +1,7 @@
 """A command line read as a shell does, without any shell.
 
 `shlex` knows no `$'...'`, in which shown commands write what cannot be printed
-(`kvctl.output.text.command_lines`). Nothing is ever expanded: `$(...)`, `*` and `~` are the
+(`kvctl.text.command_hints`). Nothing is ever expanded: `$(...)`, `*` and `~` are the
 characters they are.
 """
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.output.documents.document import Document
+from kvctl.schemas.base import Document
 from kvctl_node.protocol.link_fault import LinkFault
 
 

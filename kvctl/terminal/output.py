@@ -12,7 +12,7 @@ Every line is flushed at once, for readers of a pipe. rich draws tables, and is 
 them.
 
 Text for a terminal, every table, and every sentence on stderr go through
-`kvctl.output.text.escaping`, so stored data cannot control the terminal, break a row, or act as
+`kvctl.text.escaping`, so stored data cannot control the terminal, break a row, or act as
 markup. Data for a pipe is written unchanged.
 """
 
@@ -28,9 +28,9 @@ from typing import Any
 import msgspec
 
 from kvctl.errors import OutputError
-from kvctl.output.terminal.streams import ReaderGoneError, print_error, rows_on, silence_stdout
-from kvctl.output.text.counts import counted
-from kvctl.output.text.escaping import code_of, printable, printable_json
+from kvctl.terminal.streams import ReaderGoneError, print_error, rows_on, silence_stdout
+from kvctl.text.escaping import code_of, printable, printable_json
+from kvctl.text.plural import counted
 
 VALUE_SHOWN_CHARS = 80
 """How much of a value a list on a terminal shows."""
@@ -40,7 +40,7 @@ _ESCAPED = {ord("\\"): "\\\\"} | {
 """Characters that would end a line or drive a terminal, and bytes that are none: by their codes."""
 
 Document = Mapping[str, Any] | msgspec.Struct
-"""What is printed as JSON (`kvctl.output.documents`)."""
+"""What is printed as JSON (`kvctl.schemas`)."""
 Items = Iterable[Document] | None
 
 
@@ -256,7 +256,7 @@ class Output:
 
 def drawing() -> ModuleType:
     """What draws with rich, which takes a while to load."""
-    from kvctl.output.terminal import drawn  # noqa: PLC0415 - only where something is drawn
+    from kvctl.terminal import rich_render as drawn  # noqa: PLC0415 - only where something is drawn
 
     return drawn
 

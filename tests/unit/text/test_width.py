@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from rich.cells import cell_len
 from wcwidth import wcswidth
 
-from kvctl.output.text.cells import MARKS_MAX, cut, cut_middle, fitted, steady, width_of, wrapped
+from kvctl.text.width import MARKS_MAX, cut, cut_middle, fitted, steady, width_of, wrapped
 
 FAMILY = "\U0001f468\u200d\U0001f469\u200d\U0001f467"
 FLAG = "\U0001f1e9\U0001f1ea"

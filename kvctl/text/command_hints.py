@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from kvctl.output.text.escaping import command
+from kvctl.text.escaping import command
 
 CLUSTERLESS = frozenset({"ls", "doctor", "demo", "run", "completion", "help", "version", "schema"})
 """Commands that are about no single cluster, or about one of their own."""

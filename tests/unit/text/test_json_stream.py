@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.output.text.json_texts import json_texts
+from kvctl.text.json_stream import json_texts
 
 MAX = 1000
 

@@ -17,8 +17,8 @@ import sys
 import time
 from typing import BinaryIO, TextIO
 
-from kvctl.output.text.escaping import printable
-from kvctl.output.text.prose import rows_of
+from kvctl.text.escaping import printable
+from kvctl.text.wrap import rows_of
 from kvctl_node.errors import InvalidRequestError
 
 

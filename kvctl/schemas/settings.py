@@ -6,7 +6,7 @@ from typing import Any
 
 from msgspec import UNSET, UnsetType
 
-from kvctl.output.documents.document import Document
+from kvctl.schemas.base import Document
 from kvctl_node.config import QuorumConfig
 
 
