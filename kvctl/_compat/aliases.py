@@ -1,6 +1,11 @@
 """Module paths and top-level names that earlier releases of `kvctl` used."""
 
 MODULES: dict[str, str] = {
+    "kvctl.client.client_clock": "kvctl.client.clock",
+    "kvctl.client.cluster_map": "kvctl.client.topology",
+    "kvctl.client.node_sockets": "kvctl.client.sockets",
+    "kvctl.client.ownership": "kvctl.client.fork_safety",
+    "kvctl.client.upkeep": "kvctl.client.topology_refresh",
     "kvctl.output": "",
     "kvctl.output.documents": "",
     "kvctl.output.documents.cluster": "kvctl.schemas.cluster",

@@ -28,10 +28,10 @@ from __future__ import annotations
 
 from kvctl.client.batch import Batch
 from kvctl.client.client import Client, connect
-from kvctl.client.cluster_map import ClusterMap
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult, Version
 from kvctl.client.scans import ScanGaps
+from kvctl.client.topology import ClusterMap
 
 __all__ = [
     "Batch",

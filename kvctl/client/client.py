@@ -23,14 +23,14 @@ from pathlib import Path
 from typing import ParamSpec, SupportsIndex, TypeVar
 
 from kvctl.client.batch import Batch, usual_in_flight
-from kvctl.client.cluster_map import ClusterMap, map_from_description
-from kvctl.client.node_sockets import NodeSockets
-from kvctl.client.ownership import tell_of_fork
+from kvctl.client.fork_safety import tell_of_fork
 from kvctl.client.request import Page, Pending, Place
 from kvctl.client.request_builder import RequestBuilder, as_bytes, wrong_type
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult, PutResult
 from kvctl.client.scans import Scan, ScanGaps
+from kvctl.client.sockets import NodeSockets
+from kvctl.client.topology import ClusterMap, map_from_description
 from kvctl.cluster_directory import open_cluster
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError

@@ -23,8 +23,8 @@ from enum import IntEnum
 
 import zmq
 
-from kvctl.client.node_sockets import NodeSockets, Socket
 from kvctl.client.request import Pending
+from kvctl.client.sockets import NodeSockets, Socket
 from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX, PutsDone, ReplyMessage
 from kvctl_node.protocol.codec import decode_replies, encode_frame

@@ -25,7 +25,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
-from kvctl.client.client_clock import ClientClock, monotonic
+from kvctl.client.clock import ClientClock, monotonic
 from kvctl.client.results import GetResult, PutResult
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.command_hints import kvctl_command

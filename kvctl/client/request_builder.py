@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 
-from kvctl.client.client_clock import monotonic
+from kvctl.client.clock import monotonic
 from kvctl.client.request import (
     GRACE_SHARE,
     Pending,

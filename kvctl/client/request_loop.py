@@ -27,10 +27,9 @@ from collections import deque
 from collections.abc import Callable
 from threading import get_ident
 
-from kvctl.client.client_clock import ClientClock, monotonic
+from kvctl.client.clock import ClientClock, monotonic
 from kvctl.client.connection import Connection, ConnectionState, Wiring
-from kvctl.client.node_sockets import NodeSockets
-from kvctl.client.ownership import error_of_second_user
+from kvctl.client.fork_safety import error_of_second_user
 from kvctl.client.request import (
     Pending,
     error_of_lost_answer,
@@ -39,7 +38,8 @@ from kvctl.client.request import (
     may_try_another,
 )
 from kvctl.client.routing import CONNECT_PATIENCE_S, CROWDED_FROM, FAILED_BEFORE, Router
-from kvctl.client.upkeep import Upkeep
+from kvctl.client.sockets import NodeSockets
+from kvctl.client.topology_refresh import Upkeep
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import FailureKind, InvalidRequestError, ProtocolError, StoreError
 from kvctl_node.protocol.client_messages import ClientReply, Failed, PutsDone

@@ -33,7 +33,7 @@ from kvctl_node.config.data_centers import Level, no_such_center
 from kvctl_node.protocol.client_messages import ClientPut
 
 if TYPE_CHECKING:
-    from kvctl.client.cluster_map import ClusterMap
+    from kvctl.client.topology import ClusterMap
 
 CONNECT_PATIENCE_S = 0.25
 """A connection not made after this long is worth less than another (RFC 8305 waits as long)."""

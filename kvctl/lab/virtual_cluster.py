@@ -18,8 +18,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from kvctl.client.cluster_map import ClusterMap, map_from_description
 from kvctl.client.request import Place
+from kvctl.client.topology import ClusterMap, map_from_description
 from kvctl.lab.virtual_hosts import VirtualHosts
 from kvctl_node.config import (
     ClusterConfig,

@@ -9,7 +9,7 @@ from typing import Final
 import psutil
 
 from kvctl import __version__
-from kvctl.client.client_clock import monotonic
+from kvctl.client.clock import monotonic
 from kvctl.cluster.gateway.listing_commands import Pattern
 from kvctl.cluster.gateway.replies import OK, PONG, Value
 from kvctl.cluster.gateway.session import CONNECTIONS_MAX, Answer, Session

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kvctl.client.client_clock import monotonic
+from kvctl.client.clock import monotonic
 from kvctl.cluster.gateway.connection_commands import CONNECTION_COMMANDS, FOR_STRANGERS
 from kvctl.cluster.gateway.key_commands import KEY_COMMANDS, NO_EXPIRY, NO_STEP, SIBLING_COMMANDS
 from kvctl.cluster.gateway.listing_commands import LISTING_COMMANDS

@@ -26,7 +26,7 @@ from typing import Final
 import msgspec
 
 from kvctl.client.batch import Batch
-from kvctl.client.client_clock import monotonic
+from kvctl.client.clock import monotonic
 from kvctl.client.request import ATTEMPT_LEAST_S, Pending, Place
 from kvctl.client.results import GetResult
 from kvctl_node.errors import StoreError, UnavailableError

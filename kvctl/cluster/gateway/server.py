@@ -18,7 +18,7 @@ import time
 from typing import Final
 
 from kvctl.client import Client
-from kvctl.client.client_clock import monotonic
+from kvctl.client.clock import monotonic
 from kvctl.cluster.gateway.dispatch import COMMANDS, dispatch
 from kvctl.cluster.gateway.key_queue import ANSWER_S
 from kvctl.cluster.gateway.replies import error

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 import msgspec
 
-from kvctl.client.client_clock import monotonic
+from kvctl.client.clock import monotonic
 from kvctl.client.results import GetResult
 from kvctl.cluster.gateway.key_queue import Outcome
 from kvctl.cluster.gateway.replies import NOTHING, OK, Value, bulk, conflict, encode, error, failure

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.client.client_clock import monotonic
-from kvctl.client.node_sockets import NodeSockets
+from kvctl.client.clock import monotonic
 from kvctl.client.request import Pending
 from kvctl.client.request_loop import RequestLoop
+from kvctl.client.sockets import NodeSockets
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.client_messages import (
     AdminDone,

@@ -14,7 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from kvctl.client.ownership import tell_of_fork
+from kvctl.client.fork_safety import tell_of_fork
 
 _WATCHDOG = """
 while read -r _; do :; done

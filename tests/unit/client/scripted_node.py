@@ -19,10 +19,10 @@ import zmq
 
 from kvctl.client.batch import Batch
 from kvctl.client.client import Client
-from kvctl.client.node_sockets import NodeSockets
 from kvctl.client.request import Pending
 from kvctl.client.request_builder import RequestBuilder
 from kvctl.client.request_loop import RequestLoop
+from kvctl.client.sockets import NodeSockets
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.causality.siblings import (

@@ -10,10 +10,10 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client.client import Client
-from kvctl.client.cluster_map import ClusterMap
 from kvctl.client.connection import GATHER_FROM, Connection
 from kvctl.client.request import Pending, PendingGet, PendingPut
 from kvctl.client.routing import CROWDED_FACTOR, CROWDED_FROM, Router
+from kvctl.client.topology import ClusterMap
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.ownership.ring.server import Server
 from kvctl_node.protocol.client_messages import (

@@ -28,7 +28,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
-from kvctl.client.client_clock import monotonic
+from kvctl.client.clock import monotonic
 from kvctl.client.request import PendingGet, PendingPut
 from kvctl.cluster.observe.ask_nodes import looks
 from kvctl.cluster.observe.node_commands import NodeCommands

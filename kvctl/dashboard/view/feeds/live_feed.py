@@ -25,7 +25,7 @@ import msgspec
 import zmq
 import zmq.asyncio
 
-from kvctl.client.node_sockets import NodeSockets, Socket
+from kvctl.client.sockets import NodeSockets, Socket
 from kvctl.cluster.observe.node_files import NodeFiles
 from kvctl.cluster_directory import ClusterDirectory, cluster_directory
 from kvctl.dashboard.view.feeds.feed import Clock, FeedError, FeedKind, Sink

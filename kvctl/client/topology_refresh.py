@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from kvctl.client.client_clock import monotonic
-from kvctl.client.cluster_map import map_from_description
+from kvctl.client.clock import monotonic
 from kvctl.client.connection import ConnectionState
 from kvctl.client.request import Driver, Pending
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
+from kvctl.client.topology import map_from_description
 from kvctl_node.errors import ProtocolError
 from kvctl_node.protocol.client_messages import ClientDescribe, Description
 

@@ -151,7 +151,7 @@ def test_sockets_are_closed_wherever_a_ctrl_c_came(cluster: ScriptedCluster) -> 
     """They are closed on the way out, while the traceback still holds what was half made."""
     program = """
 import itertools, zmq
-from kvctl.client.node_sockets import NodeSockets
+from kvctl.client.sockets import NodeSockets
 
 def interrupt_at(place):
     calls = itertools.count()
