@@ -24,8 +24,8 @@ from kvctl_node._compat.finder import install_aliases as _install_aliases
 
 if TYPE_CHECKING:
     from kvctl.client import Client, connect
-    from kvctl.cluster.cluster import Cluster
     from kvctl.cluster.home import Home
+    from kvctl.cluster.manager import Cluster
     from kvctl.errors import (
         ClusterNotFoundError,
         ClusterUnreachableError,
@@ -57,7 +57,7 @@ _MODULES = (
     "kvctl.errors",
     "kvctl.client",
     "kvctl.cluster.home",
-    "kvctl.cluster.cluster",
+    "kvctl.cluster.manager",
 )
 """Where the names are looked for. Each module imports those before it anyway."""
 

@@ -1,13 +1,13 @@
 """The process that waits until a deferred action is due, and then does it.
 
-`kvctl.cluster.lifecycle.deferral` starts it, and says what is done. It ends by itself when the
-cluster's directory is gone.
+`kvctl.cluster.lifecycle.scheduled_actions` starts it, and says what is done. It ends by itself when
+the cluster's directory is gone.
 
     python -m kvctl.deferred --directory DIR --nonce HEX --due-ms T [--see-members-through]
 
 With the flag it sees a change of the members through instead, which a command did not wait for;
-with `--autoscale` it is one of the two processes of `kvctl.cluster.autoscale`, with `--gateway` it
-serves the clients of `kvctl.cluster.gateway`.
+with `--autoscale` it is one of the two processes of `kvctl.autoscaler`, with `--gateway` it
+serves the clients of `kvctl.gateway`.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ import sys
 import time
 from pathlib import Path
 
-from kvctl.cluster.autoscale.keeper import run_keeper
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.disk.locking import Caller
-from kvctl.cluster.gateway.server import run_gateway
-from kvctl.cluster_directory import ClusterDirectory
+from kvctl.autoscaler.daemon import run_keeper
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.state.lock import Caller
+from kvctl.gateway.server import run_gateway
+from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import StoreError
 
 _LOOK_S = 0.5

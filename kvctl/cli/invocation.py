@@ -22,16 +22,16 @@ from kvctl.cli.failures import report, shown_hint
 from kvctl.cli.habits import help_of, hint_for_more_words
 from kvctl.cli.options import EVERYWHERE, At, known_clusters, known_nodes
 from kvctl.cli.parameters import Given, Parameter, Seconds, Unlisted
-from kvctl.cluster.disk.locking import Caller
-from kvctl.cluster_directory import choose_cluster, open_cluster
+from kvctl.cluster.state.lock import Caller
 from kvctl.errors import ClusterUnreachableError, ExitCode
+from kvctl.paths import choose_cluster, open_cluster
 from kvctl.terminal.output import DIAGRAMS, Output, OutputFormat
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client import Client
-    from kvctl.cluster.cluster import Cluster
-    from kvctl.cluster_directory import ClusterDirectory
+    from kvctl.cluster.manager import Cluster
+    from kvctl.paths import ClusterDirectory
     from kvctl_node.config import ClusterConfig
 
 REQUEST_TIMEOUT_S = 5.0

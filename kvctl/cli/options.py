@@ -13,7 +13,7 @@ from typing import Annotated, Literal
 from msgspec import Struct
 
 from kvctl.cli.parameters import Between, Known, Seconds
-from kvctl.cluster_directory import cluster_names, open_cluster
+from kvctl.paths import cluster_names, open_cluster
 from kvctl_node.config import NODES_MAX
 from kvctl_node.errors import InvalidRequestError, StoreError
 

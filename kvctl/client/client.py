@@ -31,7 +31,7 @@ from kvctl.client.results import GetResult, PutResult
 from kvctl.client.scans import Scan, ScanGaps
 from kvctl.client.sockets import NodeSockets
 from kvctl.client.topology import ClusterMap, map_from_description
-from kvctl.cluster_directory import open_cluster
+from kvctl.paths import open_cluster
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
 from kvctl_node.protocol.client_messages import (

@@ -32,6 +32,6 @@ The other folders: `members` adds and removes servers, `autoscale` does so as th
 `observe` reports facts, `gateway` lets clients of Redis in. `node_names` knows that `@b` means all
 nodes of a data center. `environment` builds the variables that point a program at a cluster.
 
-Importing this package loads none of them: `kvctl.cluster_directory` is all that a quick `kvctl get`
+Importing this package loads none of them: `kvctl.paths` is all that a quick `kvctl get`
 needs.
 """

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from urllib.parse import quote
 
-from kvctl.cluster.gateway.settings import HOST, SETTINGS_FILE, GatewaySettings, read_settings
-from kvctl.cluster.lifecycle.beside import is_serving
+from kvctl.cluster.lifecycle.sidecars import is_serving
 from kvctl.cluster.processes.ports import check_port
-from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import NodeStartError, PortTakenError
+from kvctl.gateway.settings import HOST, SETTINGS_FILE, GatewaySettings, read_settings
+from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import ConfigError
 
 

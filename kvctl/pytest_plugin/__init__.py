@@ -38,7 +38,7 @@ from kvctl.pytest_plugin.factories import CLUSTER_FIXTURES, OPTIONS, RUNNING, SH
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from kvctl.cluster.cluster import Cluster
+    from kvctl.cluster.manager import Cluster
     from kvctl.experiments.check.verdict import Verdict
 
 kvctl_proc = factories.kvctl_proc()

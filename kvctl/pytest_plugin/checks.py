@@ -13,7 +13,7 @@ from kvctl.experiments.check.run.from_python import verdict_on
 from kvctl.experiments.check.verdict import Result, Verdict, summary_lines
 
 if TYPE_CHECKING:
-    from kvctl.cluster.cluster import Cluster
+    from kvctl.cluster.manager import Cluster
 
 
 def checking(folder: Path, properties: list[tuple[str, object]]) -> Callable[..., Verdict]:

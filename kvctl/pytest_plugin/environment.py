@@ -13,10 +13,10 @@ from functools import partial
 
 import pytest
 
-from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.environment import environment_of
-from kvctl.cluster.gateway.settings import HOST, GatewaySettings, read_settings
+from kvctl.cluster.manager import Cluster
 from kvctl.errors import ClusterNotFoundError
+from kvctl.gateway.settings import HOST, GatewaySettings, read_settings
 
 
 @contextmanager

@@ -21,7 +21,7 @@ import kvctl
 
 if TYPE_CHECKING:
     from kvctl.client import Client
-    from kvctl.cluster.cluster import Cluster
+    from kvctl.cluster.manager import Cluster
 
 OPTIONS: dict[str, tuple[type[int] | type[str], str]] = {
     "nodes": (int, "Number of nodes in the shared cluster."),

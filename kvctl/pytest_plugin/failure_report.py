@@ -13,9 +13,9 @@ from kvctl.cli.commands.experiment.faults import COLUMNS
 from kvctl.cli.commands.observe.logs import format_event
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.observe.facts import UP
-from kvctl.cluster.observe.node_files import events_told
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.logs import events_told
+from kvctl.cluster.monitoring.models import UP
 from kvctl.terminal.output import cells_of
 from kvctl.text.escaping import printable
 from kvctl_node.errors import StoreError

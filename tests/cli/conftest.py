@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import kvctl as package
-from kvctl.cluster_directory import ClusterDirectory
+from kvctl.paths import ClusterDirectory
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 from tests.cli.stopped_cluster import make_cluster

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kvctl.cluster_directory import ClusterDirectory, cluster_directory, make_private_directory
+from kvctl.paths import ClusterDirectory, cluster_directory, make_private_directory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 
 USUAL = QuorumConfig(3, 2, 2)

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from kvctl.cli.manual.schemas import SCHEMAS, schema_of
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.observe.facts import NODE_STATES
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.models import NODE_STATES
 from tests.cli.cli_run import Command
 
 jsonschema = pytest.importorskip("jsonschema", reason="a dev dependency: pip install -e .[dev]")

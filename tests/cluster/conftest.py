@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 
 DEADLINE_S = 60.0
 

@@ -24,10 +24,10 @@ from kvctl.cli.demos.library import scenario_names
 from kvctl.cli.demos.scenario import Scenario
 from kvctl.cli.invocation import GlobalOptions, all_commands, fields_of
 from kvctl.cli.manual.schemas import SCHEMAS, schema_of
-from kvctl.cluster.observe.open_metrics import CLUSTER_METRICS, NODE_METRICS
 from kvctl.errors import ExitCode
 from kvctl.lab.claims.measures import MEASURES
 from kvctl.lab.steps.grammar import STEPS
+from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import EVENT_KINDS
 

@@ -37,7 +37,7 @@ def test_unknown_modules_and_names_are_still_errors():
     "statement",
     [
         "from kvctl_node.ownership.ring import claim",
-        "from kvctl.cluster.home.doctor import examine",
+        "from kvctl.cluster.doctor import examine",
         "import kvctl.schemas.cluster; kvctl.schemas.cluster.DownDocument",
     ],
 )

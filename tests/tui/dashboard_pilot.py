@@ -17,7 +17,7 @@ from unittest import mock
 from textual.pilot import Pilot
 from textual.widgets import Input
 
-from kvctl.cluster.members.wanted import WantedChange
+from kvctl.cluster.membership.change_request import WantedChange
 from kvctl.dashboard.tui.actions.requests import Dot
 from kvctl.dashboard.tui.app import KvctlApp
 from kvctl.dashboard.tui.lookups import LogLine, Lookups

@@ -50,7 +50,7 @@ OUTSIDE_FOR_KVCTL = (
     "kvctl_node.storage.past_identity",  # reads what a stopped node's disk says of its past
 )
 OFFERED_LATE = {
-    "kvctl.cluster.cluster": {
+    "kvctl.cluster.manager": {
         "kvctl.experiments.check.run.from_python",
         "kvctl.experiments.check.verdict",
     }

@@ -40,7 +40,7 @@ from kvctl.cli.demos.claims.check import Check
 from kvctl.cli.demos.claims.selection import check_selection
 from kvctl.cli.demos.claims.variables import NAME, Variables, names_in
 from kvctl.cli.habits import hint_for_command
-from kvctl.cluster.settings.up_options import UpOptions, new_config
+from kvctl.cluster.config.up_options import UpOptions, new_config
 from kvctl.text.durations import parse_duration
 from kvctl.text.escaping import printable
 from kvctl_node.config import ClusterConfig, LimitsConfig, RepairConfig, StorageConfig, TimingConfig

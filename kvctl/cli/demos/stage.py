@@ -20,9 +20,9 @@ import msgspec
 
 from kvctl.cli.demos.command import variable_set
 from kvctl.cli.demos.scenario import Scenario
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster_directory import open_cluster
+from kvctl.cluster.manager import Cluster
 from kvctl.errors import ContradictionError
+from kvctl.paths import open_cluster
 from kvctl.text.escaping import quoted
 from kvctl_node.config import ClusterConfig, TimingConfig
 

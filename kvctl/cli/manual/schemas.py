@@ -13,8 +13,8 @@ from msgspec.inspect import StructType, multi_type_info
 
 from kvctl.cli.demos.runner import Result as Play
 from kvctl.cli.invocation import Invocation, command
-from kvctl.cluster.autoscale.state import AutoscaleDocument
-from kvctl.cluster.observe.facts import ClusterSummary, DoctorFinding
+from kvctl.cluster.monitoring.models import ClusterSummary, DoctorFinding
+from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.experiments.check.history.operation import HistoryLine
 from kvctl.schemas import cluster, data, faults, lab, replication, reports, settings
 from kvctl.schemas.base import Document, fields_of

@@ -23,15 +23,15 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.cluster.disk.locking import Caller
-from kvctl.cluster.disk.run_state import ClusterRun, Registry
-from kvctl.cluster.faults.fault_links import LinksMeant
-from kvctl.cluster.node_names import nodes_by_center
-from kvctl.cluster.observe.node_commands import Answer, Arguments, NodeCommands
-from kvctl.cluster.observe.status import locate
-from kvctl.cluster.processes.node_processes import running_among
-from kvctl.cluster_directory import ClusterDirectory, make_private_directory, write_private_file
+from kvctl.cluster.faults.links import LinksMeant
+from kvctl.cluster.monitoring.admin_client import Answer, Arguments, NodeCommands
+from kvctl.cluster.monitoring.status import locate
+from kvctl.cluster.node_selectors import nodes_by_center
+from kvctl.cluster.processes.discovery import running_among
+from kvctl.cluster.state.lock import Caller
+from kvctl.cluster.state.registry import ClusterRun, Registry
 from kvctl.errors import HomeError
+from kvctl.paths import ClusterDirectory, make_private_directory, write_private_file
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_directory import FAULTS_FILE, NODES_FOLDER
 from kvctl_node.errors import InvalidRequestError, StoreError

@@ -16,8 +16,8 @@ from typing import Any
 import msgspec
 import psutil
 
-from kvctl.cluster.processes.node_processes import words_for
-from kvctl.cluster.settings.up_options import PORTS_PER_NODE, number_ports
+from kvctl.cluster.config.up_options import PORTS_PER_NODE, number_ports
+from kvctl.cluster.processes.discovery import words_for
 from kvctl.errors import PortTakenError
 from kvctl_node.config import NodeSpec
 

@@ -10,12 +10,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from kvctl.cluster.observe.ask_nodes import AdminConnections, Snapshots, looks
-from kvctl.cluster.observe.facts import JOINING, LEAVING
-from kvctl.cluster.processes.node_processes import ProcessIdentity, ProcessState, state_of
+from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots, looks
+from kvctl.cluster.monitoring.models import JOINING, LEAVING
+from kvctl.cluster.processes.discovery import ProcessIdentity, ProcessState, state_of
 from kvctl.cluster.processes.spawn import last_words
-from kvctl.cluster_directory import ClusterDirectory
 from kvctl.errors import NodeStartError, PortTakenError, WaitTimeoutError
+from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_directory import EXIT_PORT_TAKEN
 from kvctl_node.protocol.status import NodeSnapshot

@@ -15,8 +15,7 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.cluster.disk.run_state import NodeRun
-from kvctl.cluster.processes.node_processes import (
+from kvctl.cluster.processes.discovery import (
     DEFERRED_MODULE,
     NODE_MODULE,
     ProcessIdentity,
@@ -25,9 +24,10 @@ from kvctl.cluster.processes.node_processes import (
     end_processes,
     start_time_s,
 )
-from kvctl.cluster.processes.other_versions import THIS
-from kvctl.cluster_directory import ClusterDirectory, make_private_directory
+from kvctl.cluster.processes.version_skew import THIS
+from kvctl.cluster.state.registry import NodeRun
 from kvctl.errors import NodeStartError
+from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl_node.config.node_directory import EXIT_FILE, EXIT_ROOM_FILE, ExitRecord, read_exit_record
 
 _LAST_WORDS_CHARS = 400
@@ -113,7 +113,7 @@ def see_members_through(directory: ClusterDirectory) -> None:
 
 
 def start_autoscaling(directory: ClusterDirectory) -> None:
-    """Start the processes of `kvctl.cluster.autoscale`. Raises `NodeStartError`."""
+    """Start the processes of `kvctl.autoscaler`. Raises `NodeStartError`."""
     spawn_deferred(directory, "autoscale", "--autoscale", "watcher")
 
 

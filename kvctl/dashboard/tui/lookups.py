@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.client import ScanGaps
-from kvctl.cluster.observe.node_files import NodeFiles, stamped
+from kvctl.cluster.monitoring.logs import NodeFiles, stamped
 from kvctl.dashboard.tui.actions.requests import REQUEST_TIMEOUT_S
 from kvctl.dashboard.view.feeds.merkle_lookup import look_into
 from kvctl.dashboard.view.picture.observation import ConflictsSeen, KeyConflict, VersionSeen
@@ -21,7 +21,7 @@ from kvctl_node.config.node_directory import LOG_FILE
 
 if TYPE_CHECKING:
     from kvctl.client import GetResult
-    from kvctl.cluster.cluster import Cluster
+    from kvctl.cluster.manager import Cluster
 
 CONFLICTS_MAX = 20_000
 """Maximum number of keys with siblings."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kvctl.cluster.settings.guarantees.quorums import explain
+from kvctl.cluster.config.explain import explain
 from kvctl.dashboard.view.drawing.space_time import clock_time
 from kvctl.dashboard.view.picture.center_quorum import CenterQuorum
 from kvctl.dashboard.view.picture.condition import beliefs_about

@@ -17,7 +17,7 @@ from typing import NamedTuple
 import zmq
 
 from kvctl.client.client import Client
-from kvctl.cluster.observe.ask_nodes import looks
+from kvctl.cluster.monitoring.admin_connections import looks
 from kvctl.errors import ClusterUnreachableError, KvctlError
 from kvctl_node.errors import UnavailableError
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from kvctl.cluster.node_names import check_names
+from kvctl.cluster.node_selectors import check_names
 from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.lab.claims.judgement import describe, judge
 from kvctl.lab.steps.message_words import HINTS, MERKLE, REQUESTS, copy_text, listed

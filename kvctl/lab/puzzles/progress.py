@@ -9,9 +9,9 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.cluster_directory import home_directory, make_private_directory, write_private_file
 from kvctl.errors import HomeError
 from kvctl.lab.puzzles.puzzle import Puzzle
+from kvctl.paths import home_directory, make_private_directory, write_private_file
 from kvctl_node.config.documents import UNREADABLE, why_unreadable
 
 FILE = "puzzles.json"

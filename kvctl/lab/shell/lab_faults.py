@@ -7,8 +7,8 @@ from functools import partial
 
 from msgspec.structs import asdict, replace
 
-from kvctl.cluster.faults.fault_links import LinksMeant
-from kvctl.cluster.node_names import nodes_by_center
+from kvctl.cluster.faults.links import LinksMeant
+from kvctl.cluster.node_selectors import nodes_by_center
 from kvctl.lab.shell.outcome import Outcome
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.usage import Words

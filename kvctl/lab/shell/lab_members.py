@@ -6,11 +6,11 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
-from kvctl.cluster.members.giving_up import partitions_without
-from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing
-from kvctl.cluster.observe.changes import changes_document
-from kvctl.cluster.observe.facts import DEAD, JOINING, LEAVING, PAUSED, UP
-from kvctl.cluster.observe.shares import ring_document
+from kvctl.cluster.membership.change_request import WantedChange, joining, leaving, replacing
+from kvctl.cluster.membership.data_loss import partitions_without
+from kvctl.cluster.membership.progress import changes_document
+from kvctl.cluster.monitoring.models import DEAD, JOINING, LEAVING, PAUSED, UP
+from kvctl.cluster.monitoring.ownership import ring_document
 from kvctl.errors import ExitCode, WaitTimeoutError
 from kvctl.lab.shell.outcome import Outcome
 from kvctl.lab.steps.lab_nodes import LabNodes

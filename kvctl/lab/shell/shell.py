@@ -14,10 +14,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 import msgspec
 
 from kvctl.client.results import GetResult, PutResult
-from kvctl.cluster.node_names import nodes_by_center, nodes_meant
-from kvctl.cluster.observe.conditions import parse_condition
-from kvctl.cluster.observe.shares import place_document
-from kvctl.cluster.replicas.replicas import hints_document
+from kvctl.cluster.monitoring.ownership import place_document
+from kvctl.cluster.monitoring.wait import parse_condition
+from kvctl.cluster.node_selectors import nodes_by_center, nodes_meant
+from kvctl.cluster.repair import hints_document
 from kvctl.errors import ExitCode, WaitTimeoutError
 from kvctl.experiments.bench.bench import sum_up
 from kvctl.lab.shell.lab_faults import LabFaults

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from kvctl.cluster.observe.node_commands import NodeCommands
+from kvctl.cluster.monitoring.admin_client import NodeCommands
 from kvctl.lab.steps.watched_cluster import WatchedCluster
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import FAULTS, FaultsAnswer

@@ -10,9 +10,15 @@ from collections.abc import Sequence
 import msgspec
 from msgspec.structs import replace
 
-from kvctl.cluster.faults.fault_links import LinksMeant
-from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing, reweighing
-from kvctl.cluster.node_names import nodes_by_center
+from kvctl.cluster.faults.links import LinksMeant
+from kvctl.cluster.membership.change_request import (
+    WantedChange,
+    joining,
+    leaving,
+    replacing,
+    reweighing,
+)
+from kvctl.cluster.node_selectors import nodes_by_center
 from kvctl.errors import RefutedError
 from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.lab.claims.claim import read_claim

@@ -13,11 +13,11 @@ from functools import partial
 
 from msgspec.structs import asdict, replace
 
-from kvctl.cluster.members.new_disks import are_disks_known, forced_admission
-from kvctl.cluster.members.settling import dispensable
-from kvctl.cluster.members.wanted import WantedChange
-from kvctl.cluster.node_names import check_names
-from kvctl.cluster.settings.config_changes import with_capacities
+from kvctl.cluster.config.diff import with_capacities
+from kvctl.cluster.membership.change_request import WantedChange
+from kvctl.cluster.membership.finalize import dispensable
+from kvctl.cluster.membership.readmit import are_disks_known, forced_admission
+from kvctl.cluster.node_selectors import check_names
 from kvctl.experiments.bench.workload import KEY_PREFIX, WorkloadClient, WorkloadOptions
 from kvctl.lab.steps.air import Flight
 from kvctl.lab.steps.journal import Entry, EntryKind

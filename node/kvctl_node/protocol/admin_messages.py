@@ -2,8 +2,8 @@
 
 An `AdminCommand` ties three things together: the name that travels in `ClientAdmin`, the Struct of
 its arguments and the Struct of its answer. The node registers a handler for the command
-(`kvctl_node.ports.admin_commands`), kvctl asks it (`kvctl.cluster.observe.node_commands`), and the
-types of both are checked against the same line below.
+(`kvctl_node.ports.admin_commands`), kvctl asks it (`kvctl.cluster.monitoring.admin_client`), and
+the types of both are checked against the same line below.
 
 On the wire arguments and answers are maps by field name. Fields may be added with a default, as for
 `kvctl_node.protocol.status`. No command blocks the node: long work is started, and followed by

@@ -14,7 +14,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl.experiments.bench import bench
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import IndeterminateError
@@ -17,7 +17,7 @@ from tests.cli.fake_client import FakeClient
 
 
 def test_a_failure_is_told_with_its_exit_code_and_kind(kvctl: Command, store: FakeClient) -> None:
-    """Which ones each error has is told in `tests/unit/cluster/test_kvctl_errors.py`."""
+    """Which ones each error has is told in `tests/unit/test_errors.py`."""
     store.failures["k"] = IndeterminateError("nobody knows.")
     assert kvctl("put", "k", "v") == (4, b"", "error: nobody knows.\n")
     as_json = kvctl("-o", "jsonl", "put", "k", "v")

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.faults.injection import Healed, Network
-from kvctl.cluster_directory import ClusterDirectory
+from kvctl.cluster.manager import Cluster
+from kvctl.paths import ClusterDirectory
 from kvctl.terminal.output import VALUE_SHOWN_CHARS, Output, OutputFormat, Table
 from kvctl.text.escaping import printable
 from kvctl_node.errors import UnavailableError

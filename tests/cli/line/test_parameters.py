@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from kvctl.cli.invocation import GlobalOptions, all_commands
 from kvctl.cli.parameters import MAY_BE_EMPTY, Between, Milliseconds, Parameter, Seconds, Share
-from kvctl.cluster.disk.locking import hold_lock, read_holder
+from kvctl.cluster.state.lock import hold_lock, read_holder
 from kvctl.errors import HomeError, NodeStartError
 from kvctl.terminal.output import one_line
 from kvctl.text.durations import format_duration, parse_duration

@@ -25,7 +25,7 @@ from typing import NamedTuple, cast
 import psutil
 
 from kvctl.client import Client
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl.experiments.bench.bench import remove_keys
 from kvctl.experiments.bench.histogram import LatencyHistogram
 from kvctl.experiments.bench.workload import WorkloadClient, WorkloadOptions

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kvctl.check import Result, Verdict
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl.experiments.check.run.fault_schedule import DiskHarm, FaultKind, PlannedFault
 from kvctl.experiments.check.targets.cluster_faults import course_of
 from kvctl_node.errors import InvalidRequestError

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from kvctl.client import Client
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.disk.locking import hold_lock
 from kvctl.cluster.faults.injection import FaultOptions
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.state.lock import hold_lock
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfig, TimingConfig
 from kvctl_node.config.node_directory import FAULTS_FILE
 from kvctl_node.errors import InvalidRequestError

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from kvctl.check import Guarantee, Result
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl.experiments.check.run.checked_run import run_check
 from kvctl.experiments.check.run.plan import Plan
 from kvctl.experiments.check.verdict import Verdict

@@ -14,11 +14,11 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.gateway.settings import GatewaySettings, read_settings, write_settings
 from kvctl.cluster.home import Home
-from kvctl.cluster.lifecycle.beside import find_gateway
+from kvctl.cluster.lifecycle.sidecars import find_gateway
+from kvctl.cluster.manager import Cluster
 from kvctl.errors import NodeStartError, PortTakenError
+from kvctl.gateway.settings import GatewaySettings, read_settings, write_settings
 from kvctl_node.runtime.open_files import allow_connections
 from tests.ports import free_ports
 
@@ -138,7 +138,7 @@ def test_another_server_on_the_port_is_not_mistaken_for_the_gateway(
             write_settings(two_nodes.directory, taken)
             assert not two_nodes.gateway().running
             # Simulate a server that takes the port between the check and the gateway's bind.
-            monkeypatch.setattr("kvctl.cluster.lifecycle.beside.check_port", lambda *_: None)
+            monkeypatch.setattr("kvctl.cluster.lifecycle.sidecars.check_port", lambda *_: None)
             with pytest.raises(NodeStartError, match="cannot listen on port"):
                 two_nodes.set_gateway(taken)
         finally:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvctl.client import Client
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import OverloadedError, TooLargeError
 

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.replicas.records.entries import Entry, LoadedRecord
-from kvctl.cluster.replicas.records.loading import Loader
+from kvctl.cluster.manager import Cluster
+from kvctl.transfer.entries import Entry, LoadedRecord
+from kvctl.transfer.loader import Loader
 from tests.cluster.command_process import start_kvctl
 
 Eventually = Callable[[Callable[[], object]], None]

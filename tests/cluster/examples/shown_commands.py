@@ -28,8 +28,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.home import Home
+from kvctl.cluster.manager import Cluster
 from tests.cluster.examples.masking import agrees
 from tests.ports import free_ports
 from tests.tui.doors.terminal import Terminal

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvctl.cli.commands.observe.watch import ChangeFeed, parse_position
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command

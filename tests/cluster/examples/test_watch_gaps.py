@@ -7,7 +7,7 @@ import re
 import pytest
 
 from kvctl.cli.commands.observe.watch import ChangeFeed
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_directory import EVENT_FILE
 from tests.cli.cli_run import Command

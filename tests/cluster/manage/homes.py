@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from kvctl.client import Client, connect
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.processes.node_processes import FoundNode, find_nodes
-from kvctl.cluster.settings.up_options import UpOptions
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.processes.discovery import FoundNode, find_nodes
 
 
 class Home:

@@ -9,15 +9,15 @@ from contextlib import contextmanager
 import pytest
 
 import kvctl
-from kvctl.cluster.autoscale import keeper, law, sampler
-from kvctl.cluster.autoscale.keeper import Worker
-from kvctl.cluster.autoscale.state import AutoscaleState, read_state, write_state
-from kvctl.cluster.disk.held_state import HeldState
-from kvctl.cluster.disk.locking import hold_lock
-from kvctl.cluster.members.beginning import start_new_servers
-from kvctl.cluster.members.wanted import joining
-from kvctl.cluster.settings.up_options import UpOptions
-from tests.cluster.quick_timing import quick
+from kvctl.autoscaler import daemon, policy, sampler
+from kvctl.autoscaler.daemon import Worker
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.cluster.membership.change_request import joining
+from kvctl.cluster.membership.propose import start_new_servers
+from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
+from kvctl.cluster.state.lock import hold_lock
+from kvctl.cluster.state.locked_state import HeldState
+from tests.cluster.fast_timing import quick
 
 Eventually = Callable[[Callable[[], object]], None]
 
@@ -25,12 +25,12 @@ Eventually = Callable[[Callable[[], object]], None]
 @pytest.fixture
 def hurried(monkeypatch: pytest.MonkeyPatch) -> None:
     """The law with seconds for minutes, on a machine that is never too busy."""
-    monkeypatch.setattr(law, "HALF_LIFE_S", 0.3)
-    monkeypatch.setattr(law, "WINDOW_S", 0.1)
-    monkeypatch.setattr(law, "WINDOWS_OUT", 2)
-    monkeypatch.setattr(law, "WINDOWS_IN", 4)
-    monkeypatch.setattr(law, "COOLDOWN_S", 1.0)
-    monkeypatch.setattr(keeper, "SAMPLE_S", 0.3)
+    monkeypatch.setattr(policy, "HALF_LIFE_S", 0.3)
+    monkeypatch.setattr(policy, "WINDOW_S", 0.1)
+    monkeypatch.setattr(policy, "WINDOWS_OUT", 2)
+    monkeypatch.setattr(policy, "WINDOWS_IN", 4)
+    monkeypatch.setattr(policy, "COOLDOWN_S", 1.0)
+    monkeypatch.setattr(daemon, "SAMPLE_S", 0.3)
     monkeypatch.setattr(sampler, "HOST_BUSY", 101.0)
 
 
@@ -38,7 +38,7 @@ def hurried(monkeypatch: pytest.MonkeyPatch) -> None:
 def autoscaling(cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """A worker as its watcher starts it, in a thread."""
     ended = threading.Event()
-    monkeypatch.setattr(keeper, "is_wanted", lambda *_: not ended.is_set())
+    monkeypatch.setattr(daemon, "is_wanted", lambda *_: not ended.is_set())
     thread = threading.Thread(target=Worker(cluster).run)
     thread.start()
     try:

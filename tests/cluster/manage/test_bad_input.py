@@ -13,8 +13,8 @@ import pytest
 import zmq
 
 from kvctl.client import Client
-from kvctl.cluster.cluster import Cluster
 from kvctl.cluster.home import Home
+from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.errors import OverloadedError
 from kvctl_node.protocol.status import TransportSnapshot

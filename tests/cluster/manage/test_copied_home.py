@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 import kvctl
-from kvctl.cluster_directory import open_cluster
 from kvctl.errors import CopiedClusterError
+from kvctl.paths import open_cluster
 from tests.cluster.manage.homes import Home
 
 KEYS = [f"k{number}" for number in range(20)]

@@ -15,13 +15,14 @@ from unittest import mock
 import pytest
 from msgspec.structs import replace
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.disk.run_state import DeferredAction, Registry
+from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
-from kvctl.cluster.lifecycle import bring_up, single_nodes
-from kvctl.cluster.processes.node_processes import find_deferred, find_nodes
+from kvctl.cluster.lifecycle import nodes as single_nodes
+from kvctl.cluster.lifecycle import up_down
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.processes.discovery import find_deferred, find_nodes
 from kvctl.cluster.processes.ports import choose_ports
-from kvctl.cluster.settings.up_options import UpOptions
+from kvctl.cluster.state.registry import DeferredAction, Registry
 from kvctl.errors import ClusterNotFoundError, PortTakenError, WaitTimeoutError
 from kvctl_node.config import NodeSpec
 
@@ -75,7 +76,7 @@ def test_a_cluster_stops_and_removes_itself_when_its_time_is_over(
 
 
 def test_a_cluster_that_was_not_ready_in_time_still_stops_itself(shop: Cluster) -> None:
-    late = mock.patch.object(bring_up, "start_all", side_effect=WaitTimeoutError("not ready."))
+    late = mock.patch.object(up_down, "start_all", side_effect=WaitTimeoutError("not ready."))
     with late, pytest.raises(WaitTimeoutError):
         shop.up(UpOptions(nodes=1, ttl_s=600))
     assert Home(shop.home).clusters()[0].expires_ms
@@ -177,8 +178,8 @@ def test_all_clusters_of_a_temporary_home_end_with_it() -> None:
 
 FOREGROUND = """
 import sys, pathlib
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.settings.up_options import UpOptions
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.config.up_options import UpOptions
 from kvctl.errors import exit_code_of
 try:
     Cluster(name="shop", home=pathlib.Path(sys.argv[1])).supervisor.run_in_foreground(

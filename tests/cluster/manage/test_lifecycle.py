@@ -12,13 +12,13 @@ import msgspec
 import psutil
 import pytest
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.disk.held_state import HeldState
-from kvctl.cluster.disk.run_state import Registry
-from kvctl.cluster.lifecycle import single_nodes
-from kvctl.cluster.observe.node_commands import NodeCommands
-from kvctl.cluster.processes.node_processes import ProcessIdentity, end_processes, find_deferred
-from kvctl.cluster.settings.up_options import UpOptions
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.cluster.lifecycle import nodes as single_nodes
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.processes.discovery import ProcessIdentity, end_processes, find_deferred
+from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.registry import Registry
 from kvctl.errors import ContradictionError, WaitTimeoutError
 from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, HoldHints

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psutil
 
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.runtime.open_files import client_files, node_files
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.members.wanted import joining
-from kvctl.cluster.settings.up_options import UpOptions
-from tests.cluster.quick_timing import quick
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.membership.change_request import joining
+from tests.cluster.fast_timing import quick
 
 
 def test_the_epoch_and_active_faults_are_reported_across_a_restart() -> None:

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 from textual.widgets import Button
 
-from kvctl.cluster.members.wanted import WantedChange
+from kvctl.cluster.membership.change_request import WantedChange
 from kvctl.dashboard.tui.actions.member_actions import change_members
 from kvctl.dashboard.tui.dialogs.dialogs import ConfirmDialog
 from kvctl.dashboard.view.picture.observation import Observation

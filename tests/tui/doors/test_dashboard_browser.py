@@ -14,8 +14,8 @@ import psutil
 import pytest
 from aiohttp import web
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.observe.facts import UP
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.models import UP
 from tests.cluster.command_process import start_kvctl
 from tests.ports import free_ports
 from tests.tui.doors.browser import DEADLINE_S, REBOUND, Browse, Browser, browsing, find_browser

@@ -16,8 +16,8 @@ import pyte
 import pytest
 
 from kvctl.cli.app import main
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.observe.facts import DEAD, UP
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.models import DEAD, UP
 from kvctl.dashboard.view.feeds.recorder import Recorder
 from kvctl.terminal.tty import check_terminal
 from kvctl_node.errors import InvalidRequestError

@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.processes import other_versions
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.processes import version_skew
 from kvctl.dashboard.view.feeds.feed import FeedError
 from kvctl.dashboard.view.feeds.live_feed import LiveFeed, ProcessSeen
 from kvctl.dashboard.view.feeds.pace import Pace
@@ -224,7 +224,7 @@ def test_hints_and_quorum_of_the_nodes_are_seen(cluster: Cluster) -> None:
 def test_nodes_that_still_run_another_version_are_told(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(other_versions, "THIS", other_versions.Release("99.0.0", "5"))
+    monkeypatch.setattr(version_skew, "THIS", version_skew.Release("99.0.0", "5"))
 
     async def scenario(watcher: Watcher) -> None:
         await watcher.until(lambda view: {one.version for one in view.nodes.values()} == {VERSION})

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from kvctl.cluster.observe.node_files import NodeFiles
-from kvctl.cluster_directory import ClusterDirectory
+from kvctl.cluster.monitoring.logs import NodeFiles
 from kvctl.dashboard.tui.lookups import LogLine, Lookups
 from kvctl.dashboard.view.feeds.live_feed import new_events
+from kvctl.paths import ClusterDirectory
 from kvctl_node.config.node_directory import EVENT_FILE, LOG_FILE
 from tests.cli.stopped_cluster import make_cluster
 

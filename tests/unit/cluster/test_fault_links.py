@@ -6,7 +6,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from kvctl.cluster.faults.fault_links import described_links, isolate_links, partition_links
+from kvctl.cluster.faults.links import described_links, isolate_links, partition_links
 from kvctl_node.errors import InvalidRequestError
 
 NAMES = ("n1", "n2", "n3", "n4", "n5")

@@ -28,7 +28,7 @@ def modules_after(statement: str) -> set[str]:
     ("module", "unwanted"),
     [
         ("kvctl", NODE),
-        ("kvctl.cluster_directory", ("zmq", "sqlite3", "platformdirs")),
+        ("kvctl.paths", ("zmq", "sqlite3", "platformdirs")),
         ("kvctl.client", ("multiprocessing", "rich", "secrets", "sqlite3", "subprocess")),
         ("kvctl.pytest_plugin", (*NODE, "kvctl.errors")),
         ("kvctl.dashboard.view.picture.reduce", ("rich", "zmq")),

@@ -24,19 +24,19 @@ from kvctl.cli.demos.claims.check import Check
 from kvctl.cli.demos.scenario import Lines, Scenario, ScenarioCluster, Step
 from kvctl.cli.manual.manual import topics
 from kvctl.cli.manual.schemas import SCHEMAS, structs_within
-from kvctl.cluster.gateway.dispatch import COMMANDS as REDIS_COMMANDS
-from kvctl.cluster.gateway.dispatch import REASONS
-from kvctl.cluster.observe.open_metrics import CLUSTER_METRICS, NODE_METRICS
-from kvctl.cluster.settings.config_changes import APPLIED_AT_START
-from kvctl.cluster.settings.guarantees.quorums import explain, explain_levels
-from kvctl.cluster.settings.up_options import UpOptions, new_config
+from kvctl.cluster.config.diff import APPLIED_AT_START
+from kvctl.cluster.config.explain import explain, explain_levels
+from kvctl.cluster.config.up_options import UpOptions, new_config
 from kvctl.errors import ExitCode
 from kvctl.experiments.check.guarantees import GUARANTEES
 from kvctl.experiments.check.run.workloads import WORKLOADS
+from kvctl.gateway.dispatch import COMMANDS as REDIS_COMMANDS
+from kvctl.gateway.dispatch import REASONS
 from kvctl.lab.claims.measures import MEASURES
 from kvctl.lab.examples import EXAMPLES, summary_of
 from kvctl.lab.steps.grammar import STEPS
 from kvctl.manual.pages import page_files
+from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl.schemas.base import class_definition, fields_of
 from kvctl_node import config
 from kvctl_node.config import QuorumConfig

@@ -10,7 +10,12 @@ from kvctl.cli.commands.data.records.outcome import Outcome, exit_code
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, refuse_file
 from kvctl.cli.parameters import Between
-from kvctl.cluster.replicas.records.backups import (
+from kvctl.errors import ExitCode
+from kvctl.terminal.output import Table
+from kvctl.terminal.progress import Progress
+from kvctl.text.escaping import command as command_words
+from kvctl.text.plural import counted
+from kvctl.transfer.backup import (
     RECORDS,
     SUMMARY,
     Restorer,
@@ -19,11 +24,6 @@ from kvctl.cluster.replicas.records.backups import (
     refuse_backup_in,
     write_backup,
 )
-from kvctl.errors import ExitCode
-from kvctl.terminal.output import Table
-from kvctl.terminal.progress import Progress
-from kvctl.text.escaping import command as command_words
-from kvctl.text.plural import counted
 
 
 @command("backup")

@@ -30,8 +30,8 @@ from typing import TYPE_CHECKING, BinaryIO
 
 from kvctl.client.clock import monotonic
 from kvctl.client.request import PendingGet, PendingPut
-from kvctl.cluster.observe.ask_nodes import looks
-from kvctl.cluster.observe.node_commands import NodeCommands
+from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.monitoring.admin_connections import looks
 from kvctl.terminal.streams import print_error
 from kvctl_node.protocol.client_messages import ClientPut, GetDone, PutDone
 from kvctl_node.protocol.otlp import Span, SpanKind, Value, trace_line
@@ -45,7 +45,7 @@ from kvctl_node.protocol.trace_messages import (
 
 if TYPE_CHECKING:
     from kvctl.client import Client
-    from kvctl.cluster_directory import ClusterDirectory
+    from kvctl.paths import ClusterDirectory
     from kvctl_node.config import ClusterConfig
 
 _LOOK_EVERY_S = 0.01

@@ -23,17 +23,17 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, Prefix, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between
 from kvctl.client import GetResult
-from kvctl.cluster.replicas.records import csv_dump
-from kvctl.cluster.replicas.records.formats import read_entries
-from kvctl.cluster.replicas.records.input_stream import read_chunks
-from kvctl.cluster.replicas.records.loading import Loader
-from kvctl.cluster.replicas.records.read_ahead import in_ring_order
-from kvctl.cluster.replicas.records.record_lines import record_document
 from kvctl.errors import ExitCode
 from kvctl.experiments.check.targets.store_client import EXPIRY, StoreClient
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
 from kvctl.text.plural import counted
+from kvctl.transfer import csv_dump
+from kvctl.transfer.formats import read_entries
+from kvctl.transfer.input_stream import read_chunks
+from kvctl.transfer.jsonl import record_document
+from kvctl.transfer.loader import Loader
+from kvctl.transfer.ring_order import in_ring_order
 from kvctl_node.errors import InvalidRequestError
 
 _InFlight = Annotated[

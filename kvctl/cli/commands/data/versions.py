@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kvctl.cli.invocation import Invocation
-from kvctl.cluster.settings.guarantees.overlap import overlap
+from kvctl.cluster.config.quorum_overlap import overlap
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import Table
 from kvctl.text.command_hints import kvctl_command

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 
-from kvctl.cluster.faults.fault_links import link_words
+from kvctl.cluster.faults.links import link_words
 from kvctl.text.durations import format_duration
 from kvctl_node.protocol.link_fault import LinkFault
 

@@ -16,9 +16,9 @@ from kvctl.cli.commands.experiment.fault_words import effect_of, end_of, links_o
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import For, among, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Share
-from kvctl.cluster.faults.fault_links import isolate_links, partition_links
 from kvctl.cluster.faults.injection import Injected
-from kvctl.cluster.node_names import nodes_by_center, nodes_meant
+from kvctl.cluster.faults.links import isolate_links, partition_links
+from kvctl.cluster.node_selectors import nodes_by_center, nodes_meant
 from kvctl.dashboard.view.picture.center_quorum import quorum_within
 from kvctl.dashboard.view.picture.condition import reach_of
 from kvctl.dashboard.view.questions.quorum_outlook import cluster_outlook, describe_side

@@ -13,7 +13,7 @@ from typing import Annotated
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import NODE_COUNT, known_settings
 from kvctl.cli.parameters import Between, Names
-from kvctl.cluster.settings.config_changes import CHANGEABLE
+from kvctl.cluster.config.diff import CHANGEABLE
 from kvctl.errors import ExitCode
 from kvctl.lab.claims.claim import read_claim
 from kvctl.lab.examples import EXAMPLES, example_text

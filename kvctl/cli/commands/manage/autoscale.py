@@ -9,7 +9,7 @@ import msgspec
 
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.parameters import Between
-from kvctl.cluster.autoscale.state import AutoscaleDocument
+from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 

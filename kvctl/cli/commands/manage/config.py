@@ -21,17 +21,12 @@ from kvctl.cli.habits import habit
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import known_settings
 from kvctl.cli.parameters import Names
-from kvctl.cluster.settings.config_changes import (
-    CHANGEABLE,
-    EXPLAINED,
-    setting_values,
-    with_setting,
-)
-from kvctl.cluster.settings.guarantees.overlap import overlap
-from kvctl.cluster.settings.guarantees.quorums import explain as explain_quorum
-from kvctl.cluster.settings.guarantees.quorums import explain_levels, leaves_out_earlier_writes
-from kvctl.cluster_directory import open_cluster
+from kvctl.cluster.config.diff import CHANGEABLE, EXPLAINED, setting_values, with_setting
+from kvctl.cluster.config.explain import explain as explain_quorum
+from kvctl.cluster.config.explain import explain_levels, leaves_out_earlier_writes
+from kvctl.cluster.config.quorum_overlap import overlap
 from kvctl.errors import ClusterNotFoundError, ExitCode, KvctlError
+from kvctl.paths import open_cluster
 from kvctl.schemas.settings import ConfigCheckDocument, SettingDocument
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.escaping import printable

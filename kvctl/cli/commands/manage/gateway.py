@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.parameters import Between
-from kvctl.cluster.gateway.settings import GatewaySettings, read_settings
 from kvctl.errors import ExitCode
+from kvctl.gateway.settings import GatewaySettings, read_settings
 from kvctl.terminal.output import Document, Table
 
 

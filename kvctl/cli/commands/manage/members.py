@@ -12,9 +12,15 @@ from msgspec import Struct
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import NODE_COUNT, known_centers, known_nodes
 from kvctl.cli.parameters import Names
-from kvctl.cluster.members.giving_up import Cost
-from kvctl.cluster.members.members import MOVE_TIMEOUT_S, Members
-from kvctl.cluster.members.wanted import WantedChange, joining, leaving, replacing, reweighing
+from kvctl.cluster.membership.change_request import (
+    WantedChange,
+    joining,
+    leaving,
+    replacing,
+    reweighing,
+)
+from kvctl.cluster.membership.data_loss import Cost
+from kvctl.cluster.membership.manager import MOVE_TIMEOUT_S, Members
 from kvctl.cluster.processes.foreground import ended_like_interrupts
 from kvctl.errors import AlreadyRunningError, ContradictionError, ExitCode, NameTakenError
 from kvctl.schemas.cluster import ChangesDocument, PlanDocument

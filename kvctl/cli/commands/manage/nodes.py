@@ -13,7 +13,7 @@ from typing import Annotated
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl.errors import ClusterNotFoundError
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration

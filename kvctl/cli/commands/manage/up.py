@@ -16,14 +16,14 @@ from kvctl.cli.failures import shown_hint
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import NODE_COUNT, Level, Mode, refuse_together
 from kvctl.cli.parameters import Between, Parameter, Seconds
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.gateway.settings import GatewaySettings, read_settings
+from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
-from kvctl.cluster.observe.facts import DoctorFinding, UpReport
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.models import DoctorFinding, UpReport
 from kvctl.cluster.processes.foreground import run_in_foreground
-from kvctl.cluster.settings.up_options import UpOptions
-from kvctl.cluster_directory import cluster_names
 from kvctl.errors import ExitCode
+from kvctl.gateway.settings import GatewaySettings, read_settings
+from kvctl.paths import cluster_names
 from kvctl.schemas.cluster import UpDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.durations import format_duration

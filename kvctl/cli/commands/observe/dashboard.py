@@ -20,8 +20,7 @@ import kvctl
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import refuse_together
 from kvctl.cli.parameters import Between
-from kvctl.cluster.disk.locking import Caller
-from kvctl.cluster_directory import home_directory
+from kvctl.cluster.state.lock import Caller
 from kvctl.dashboard.tui.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.tui.doors.cast import write_cast
 from kvctl.dashboard.tui.doors.web import DEFAULT_PORT, dashboard_command, serve
@@ -30,12 +29,13 @@ from kvctl.dashboard.view.feeds.live_feed import LiveFeed
 from kvctl.dashboard.view.feeds.recorder import Recorder
 from kvctl.dashboard.view.feeds.recording import ReplayFeed, read_recording
 from kvctl.errors import ExitCode
+from kvctl.paths import home_directory
 from kvctl.terminal.tty import check_terminal
 from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl.cluster.cluster import Cluster
+    from kvctl.cluster.manager import Cluster
     from kvctl.dashboard.view.feeds.live_feed import ProcessSeen
     from kvctl.dashboard.view.feeds.process_lookup import ProcessLookup
 

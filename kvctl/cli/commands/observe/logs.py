@@ -22,7 +22,7 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import among, known_nodes
 from kvctl.cli.parameters import Between, Names, Seconds
 from kvctl.client.request_builder import check_key
-from kvctl.cluster.observe.node_files import STAMP_LENGTH, NodeFiles, stamped
+from kvctl.cluster.monitoring.logs import STAMP_LENGTH, NodeFiles, stamped
 from kvctl.dashboard.view.drawing.sequence_diagram import mermaid_diagram
 from kvctl.dashboard.view.drawing.space_time import clock_time
 from kvctl.dashboard.view.feeds.pace import found_nothing

@@ -17,15 +17,9 @@ from kvctl.cli.commands.observe.monitoring.scrape_server import (
 )
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import refuse_together
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.observe.open_metrics import (
-    CLUSTER_METRICS,
-    COUNTER,
-    NODE_METRICS,
-    TextFormat,
-    exposition,
-)
+from kvctl.cluster.manager import Cluster
 from kvctl.errors import PortTakenError
+from kvctl.metrics.exposition import CLUSTER_METRICS, COUNTER, NODE_METRICS, TextFormat, exposition
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.runtime.open_files import allow_connections, client_files
 

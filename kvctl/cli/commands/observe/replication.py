@@ -10,8 +10,8 @@ from kvctl.cli.commands.observe.explanations import explain_hints, explain_pairs
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import Explain, known_centers, known_nodes
 from kvctl.cli.parameters import Between, Names
-from kvctl.cluster.observe.node_commands import NodeCommands
-from kvctl.cluster.replicas.comparisons import Rows
+from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.repair_sessions import Rows
 from kvctl.dashboard.view.feeds.merkle_lookup import look_into
 from kvctl.dashboard.view.questions.merkle_descent import KeySeen, Level, Pair, TreePosition
 from kvctl.errors import ExitCode

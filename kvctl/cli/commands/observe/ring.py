@@ -13,8 +13,8 @@ from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import Explain, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.client.request_builder import check_key
-from kvctl.cluster.node_names import check_names, nodes_by_center, nodes_meant
-from kvctl.cluster.observe.shares import place_document, ring_document
+from kvctl.cluster.monitoring.ownership import place_document, ring_document
+from kvctl.cluster.node_selectors import check_names, nodes_by_center, nodes_meant
 from kvctl.errors import ClusterUnreachableError
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table, one_line

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from kvctl.cli.commands.experiment.fault_words import in_force_note
 from kvctl.cli.invocation import Invocation, command
-from kvctl.cluster.observe.facts import ClusterStatus
+from kvctl.cluster.monitoring.models import ClusterStatus
 from kvctl.errors import ExitCode
 from kvctl.schemas.cluster import StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table

@@ -28,10 +28,10 @@ from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between
 from kvctl.client import Client, GetResult
 from kvctl.cluster.monitoring.log_tail import RotatedLines
-from kvctl.cluster.observe.node_files import NodeFiles
-from kvctl.cluster_directory import ClusterDirectory
+from kvctl.cluster.monitoring.logs import NodeFiles
 from kvctl.dashboard.view.picture.event_sequence import EventPosition
 from kvctl.errors import MissedChangesError
+from kvctl.paths import ClusterDirectory
 from kvctl.terminal.output import Output, one_line
 from kvctl.terminal.streams import pause_while_read
 from kvctl.text.plural import counted

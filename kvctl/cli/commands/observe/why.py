@@ -11,7 +11,7 @@ from kvctl.cli.commands.data.versions import dot_in_words, is_tombstone
 from kvctl.cli.commands.observe.logs import is_about
 from kvctl.cli.invocation import Invocation, command
 from kvctl.client.request_builder import check_key
-from kvctl.cluster.observe.node_files import events_told
+from kvctl.cluster.monitoring.logs import events_told
 from kvctl.dashboard.view.drawing.space_time import clock_time, timeline_text
 from kvctl.dashboard.view.questions.event_words import listed_with_and
 from kvctl.dashboard.view.questions.key_story import (

@@ -29,7 +29,7 @@ from kvctl.dashboard.view.picture.observation import NodeSilent, ProcessWord
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
-    from kvctl.cluster.cluster import Cluster
+    from kvctl.cluster.manager import Cluster
 
 ASK_AGAIN_S = 0.1
 """Time between attempts to ask somebody who is typing."""

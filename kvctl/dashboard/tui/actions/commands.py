@@ -12,9 +12,9 @@ from functools import partial
 from inspect import signature
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kvctl.cluster.faults.fault_links import LinksMeant
-from kvctl.cluster.node_names import check_names, nodes_meant
-from kvctl.cluster.settings.guarantees.quorums import changed_live
+from kvctl.cluster.config.explain import changed_live
+from kvctl.cluster.faults.links import LinksMeant
+from kvctl.cluster.node_selectors import check_names, nodes_meant
 from kvctl.dashboard.tui.actions.action import BRIEF_WIDTH, Action, ActionResult, brief_text
 from kvctl.dashboard.tui.actions.member_actions import change_members, wipe
 from kvctl.dashboard.tui.actions.requests import REQUEST_TIMEOUT_S, write
@@ -26,7 +26,7 @@ from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl.cluster.cluster import Cluster
+    from kvctl.cluster.manager import Cluster
 
 Meaning = Action | str
 """An action on the cluster, or Textual's name of one of the application."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvctl.cluster.members import wanted
+from kvctl.cluster.membership import change_request as wanted
 from kvctl.dashboard.tui.actions.action import Action, ActionResult
 from kvctl.text.command_hints import command_words
 from kvctl.text.node_names import listed_names
@@ -16,8 +16,8 @@ from kvctl.text.plural import counted
 from kvctl_node.protocol.admin_messages import PlanAnswer
 
 if TYPE_CHECKING:
-    from kvctl.cluster.cluster import Cluster
-    from kvctl.cluster.members.wanted import WantedChange
+    from kvctl.cluster.manager import Cluster
+    from kvctl.cluster.membership.change_request import WantedChange
 
 
 def change_members(leaving: str = "", *, dc: str = "") -> Action:

@@ -13,7 +13,7 @@ from kvctl.errors import KvctlError
 
 if TYPE_CHECKING:
     from kvctl.client import Client, PutResult
-    from kvctl.cluster.cluster import Cluster
+    from kvctl.cluster.manager import Cluster
 
 REQUEST_TIMEOUT_S = 3.0
 

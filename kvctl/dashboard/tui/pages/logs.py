@@ -9,7 +9,7 @@ from datetime import datetime
 from rich.text import Text
 from textual.app import ComposeResult
 
-from kvctl.cluster.observe.node_files import STAMP_LENGTH
+from kvctl.cluster.monitoring.logs import STAMP_LENGTH
 from kvctl.dashboard.tui.actions.menu import Menu
 from kvctl.dashboard.tui.lookups import LOG_LINES_MAX, LogLine
 from kvctl.dashboard.tui.pages.page import Lookup, Page, panel

@@ -26,8 +26,7 @@ import zmq
 import zmq.asyncio
 
 from kvctl.client.sockets import NodeSockets, Socket
-from kvctl.cluster.observe.node_files import NodeFiles
-from kvctl.cluster_directory import ClusterDirectory, cluster_directory
+from kvctl.cluster.monitoring.logs import NodeFiles
 from kvctl.dashboard.view.feeds.feed import Clock, FeedError, FeedKind, Sink
 from kvctl.dashboard.view.feeds.pace import SOONEST_MS, STATE_EVENTS, Pace
 from kvctl.dashboard.view.picture.observation import (
@@ -37,6 +36,7 @@ from kvctl.dashboard.view.picture.observation import (
     NodeSilent,
     ProcessWord,
 )
+from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.node_directory import EVENT_FILE
 from kvctl_node.errors import ProtocolError, StoreError

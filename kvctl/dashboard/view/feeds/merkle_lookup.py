@@ -26,7 +26,7 @@ Answer = TypeVar("Answer")
 
 
 class Nodes(Protocol):
-    """Who can be asked (`kvctl.cluster.observe.node_commands`)."""
+    """Who can be asked (`kvctl.cluster.monitoring.admin_client`)."""
 
     def ask(
         self, arguments: Mapping[str, Arguments], command: AdminCommand[Arguments, Answer]

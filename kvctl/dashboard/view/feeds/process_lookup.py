@@ -10,13 +10,13 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from kvctl.cluster.disk.run_state import RUNNING, Registry, RegistryError
-from kvctl.cluster.observe.status import locate
-from kvctl.cluster.processes.node_processes import FoundNode, ProcessState, find_nodes, state_of
-from kvctl.cluster.processes.other_versions import other_releases
-from kvctl.cluster_directory import ClusterDirectory, cluster_directory, home_directory
+from kvctl.cluster.monitoring.status import locate
+from kvctl.cluster.processes.discovery import FoundNode, ProcessState, find_nodes, state_of
+from kvctl.cluster.processes.version_skew import other_releases
+from kvctl.cluster.state.registry import RUNNING, Registry, RegistryError
 from kvctl.dashboard.view.feeds.live_feed import ProcessSeen
 from kvctl.dashboard.view.picture.observation import ProcessWord
+from kvctl.paths import ClusterDirectory, cluster_directory, home_directory
 
 SEARCH_INTERVAL_S = 10.0
 

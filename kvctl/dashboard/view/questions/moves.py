@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.cluster.observe.changes import changes_document
+from kvctl.cluster.membership.progress import changes_document
 from kvctl.dashboard.view.picture.state import ClusterView
 
 

@@ -13,7 +13,7 @@ from itertools import permutations
 from random import Random
 from typing import NamedTuple
 
-from kvctl.cluster.faults.fault_links import link_words
+from kvctl.cluster.faults.links import link_words
 from kvctl.text.command_hints import command_words
 
 BRIDGE = 0

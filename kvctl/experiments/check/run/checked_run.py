@@ -9,8 +9,7 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster_directory import home_directory
+from kvctl.cluster.manager import Cluster
 from kvctl.errors import NodeStartError, OutputError, UndecidedError, WaitTimeoutError
 from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.experiments.check.history.history import History
@@ -25,6 +24,7 @@ from kvctl.experiments.check.targets.kvctl_cluster import KvctlCluster
 from kvctl.experiments.check.targets.target import Asked, Target
 from kvctl.experiments.check.targets.url import target_at
 from kvctl.experiments.check.verdict import Result, Verdict
+from kvctl.paths import home_directory
 
 log = logging.getLogger(__name__)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.manager import Cluster
 from kvctl.experiments.check.run.checked_run import run_check
 from kvctl.experiments.check.run.fault_schedule import fault_kinds
 from kvctl.experiments.check.run.plan import Plan

@@ -14,10 +14,10 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.members.members import Members
-from kvctl.cluster.members.wanted import joining, leaving
-from kvctl.cluster.observe.ask_nodes import looks
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.membership.change_request import joining, leaving
+from kvctl.cluster.membership.manager import Members
+from kvctl.cluster.monitoring.admin_connections import looks
 from kvctl.errors import ClusterUnreachableError
 from kvctl.experiments.check.run.fault_schedule import DiskHarm, FaultKind, PlannedFault
 from kvctl.experiments.check.targets.target import Course

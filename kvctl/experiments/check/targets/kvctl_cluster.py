@@ -6,9 +6,9 @@ import time
 from collections.abc import Iterator
 
 from kvctl.client import Client
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.observe.facts import STOPPED
-from kvctl.cluster.settings.guarantees.quorums import explain
+from kvctl.cluster.config.explain import explain
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.models import STOPPED
 from kvctl.errors import UndecidedError, WaitTimeoutError
 from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.experiments.check.run.fault_schedule import FaultKind, PlannedFault

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import psutil
 
-from kvctl.cluster.observe.ask_nodes import looks
-from kvctl.cluster.processes.node_processes import (
+from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.processes.discovery import (
     ProcessIdentity,
     arguments_of,
     end_processes,

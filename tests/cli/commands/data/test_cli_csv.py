@@ -11,10 +11,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.client import GetResult
-from kvctl.cluster.replicas.records.csv_dump import dump_row, header_row
-from kvctl.cluster.replicas.records.entries import InputReport, ReadOptions
-from kvctl.cluster.replicas.records.formats import read_entries
-from kvctl.cluster.replicas.records.record_lines import record_document
+from kvctl.transfer.csv_dump import dump_row, header_row
+from kvctl.transfer.entries import InputReport, ReadOptions
+from kvctl.transfer.formats import read_entries
+from kvctl.transfer.jsonl import record_document
 from kvctl_node.causality.siblings import encode_object
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored

@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.cli.commands.data.versions import dot_in_words, explain_read
 from kvctl.client import GetResult
-from kvctl.cluster.settings.guarantees.overlap import overlap
+from kvctl.cluster.config.quorum_overlap import overlap
 from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored

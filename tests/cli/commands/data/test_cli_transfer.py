@@ -12,10 +12,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.client import GetResult
-from kvctl.cluster.replicas.records import record_lines
-from kvctl.cluster.replicas.records.loading import REFUSALS_NAMED_MAX
-from kvctl.cluster.replicas.records.record_lines import parse_record, read_lines, record_document
 from kvctl.errors import ClusterUnreachableError
+from kvctl.transfer import jsonl
+from kvctl.transfer.jsonl import parse_record, read_lines, record_document
+from kvctl.transfer.loader import REFUSALS_NAMED_MAX
 from kvctl_node.causality.siblings import encode_object
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 from kvctl_node.ownership.ring.key_hash import partition_of
@@ -262,6 +262,6 @@ def test_a_file_that_cannot_be_read_is_a_usage_error(kvctl: Command) -> None:
 def test_lines_are_numbered_as_in_the_file_and_too_long_ones_are_not_read_into_memory(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(record_lines, "LINE_BYTES_MAX", 10)
+    monkeypatch.setattr(jsonl, "LINE_BYTES_MAX", 10)
     text = b"1234567890\n\n" + b"x" * 35 + b"\nlast"
     assert list(read_lines(io.BytesIO(text))) == [(1, b"1234567890\n"), (3, None), (4, b"last")]

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cluster.faults.injection import Healed, Injected, Network
-from kvctl.cluster_directory import cluster_directory
+from kvctl.paths import cluster_directory
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.runtime.security import create_keys
 from tests.cli.cli_run import Command

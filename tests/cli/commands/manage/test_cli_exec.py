@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.gateway.settings import SETTINGS_FILE, GatewaySettings, write_settings
-from kvctl.cluster_directory import ClusterDirectory
+from kvctl.cluster.manager import Cluster
+from kvctl.gateway.settings import SETTINGS_FILE, GatewaySettings, write_settings
+from kvctl.paths import ClusterDirectory
 from kvctl_node.runtime.security import create_keys
 from tests.cli.cli_run import Command
 from tests.ports import free_ports

@@ -7,11 +7,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cluster.members.giving_up import Cost
-from kvctl.cluster.members.members import Members
+from kvctl.cluster.membership.data_loss import Cost
+from kvctl.cluster.membership.manager import Members
 from kvctl_node.protocol.admin_messages import ChangesAnswer, PlanAnswer, ShareChange
 from tests.cli.cli_run import Command
-from tests.unit.cluster.observe.test_changes import NAMES, answer
+from tests.unit.cluster.membership.test_progress import NAMES, answer
 
 pytestmark = pytest.mark.usefixtures("shop")
 
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.usefixtures("shop")
 def answers(monkeypatch: pytest.MonkeyPatch) -> dict[str, ChangesAnswer]:
     """What the nodes of a cluster say, to be changed."""
     said = {name: answer(name) for name in NAMES}
-    commands = "kvctl.cluster.observe.node_commands"
+    commands = "kvctl.cluster.monitoring.admin_client"
     monkeypatch.setattr(f"{commands}.AdminConnections", lambda *_: StringIO())
     monkeypatch.setattr(f"{commands}.NodeCommands.ask_all", lambda *_: said)
     return said
@@ -51,7 +51,7 @@ def test_a_pipe_gets_the_rows_and_stderr_the_rest(
 ) -> None:
     shares = {"n1": ShareChange(0.5, 0.25)}
     plan = PlanAnswer(version="7-ab", epoch=7, moves=9, keys=300, bytes=1, shares=shares)
-    members = "kvctl.cluster.members.members.Members"
+    members = "kvctl.cluster.membership.manager.Members"
     monkeypatch.setattr(f"{members}.plan", lambda *_: plan)
     monkeypatch.setattr(f"{members}.cancel", lambda *_, **__: None)
     planned = kvctl("node", "add", "--plan")

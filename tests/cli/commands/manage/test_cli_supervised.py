@@ -10,20 +10,20 @@ from unittest.mock import Mock, call
 import msgspec
 import pytest
 
-from kvctl.cluster.autoscale.state import AutoscaleState, write_state
-from kvctl.cluster.cluster import Cluster
+from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
-from kvctl.cluster.lifecycle import single_nodes
-from kvctl.cluster.observe.facts import (
+from kvctl.cluster.lifecycle import nodes as single_nodes
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.models import (
     ClusterStatus,
     ClusterSummary,
     DoctorFinding,
     NodeStatus,
     UpReport,
 )
-from kvctl.cluster.settings.up_options import UpOptions
-from kvctl.cluster_directory import open_cluster
+from kvctl.cluster.state.autoscale import AutoscaleState, write_state
 from kvctl.errors import ClusterUnreachableError
+from kvctl.paths import open_cluster
 from kvctl.schemas.cluster import DownDocument
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.link_fault import LinkFault
@@ -206,7 +206,7 @@ def test_status_and_doctor_name_faults_in_force_and_what_should_run_beside_the_n
     supervised: Supervised, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     status = status_of(node_status("n1", "up", pid=7))
-    monkeypatch.setattr("kvctl.cluster.cluster.observe", lambda *_, **__: status)
+    monkeypatch.setattr("kvctl.cluster.manager.observe", lambda *_, **__: status)
     document = kvctl("status", "-o", "json").document
     assert (document["faults"], document["missing"]) == ([], [])
     assert kvctl("isolate", "n1").code == 0

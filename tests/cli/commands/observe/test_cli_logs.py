@@ -12,9 +12,9 @@ import msgspec
 import pytest
 
 from kvctl.cli.commands.observe import logs
+from kvctl.cluster.monitoring import logs as node_files
 from kvctl.cluster.monitoring.log_tail import RotatedLines
-from kvctl.cluster.observe import node_files
-from kvctl.cluster_directory import ClusterDirectory, open_cluster
+from kvctl.paths import ClusterDirectory, open_cluster
 from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 from tests.cli.cli_run import Command

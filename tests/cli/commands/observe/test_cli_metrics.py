@@ -21,14 +21,8 @@ from kvctl.cli.commands.observe.monitoring.scrape_server import (
     format_for,
     parse_address,
 )
-from kvctl.cluster.observe.facts import ClusterStatus
-from kvctl.cluster.observe.open_metrics import (
-    CLUSTER_METRICS,
-    COUNTER,
-    NODE_METRICS,
-    TextFormat,
-    exposition,
-)
+from kvctl.cluster.monitoring.models import ClusterStatus
+from kvctl.metrics.exposition import CLUSTER_METRICS, COUNTER, NODE_METRICS, TextFormat, exposition
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.status import NodeSnapshot

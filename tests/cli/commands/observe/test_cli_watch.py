@@ -11,9 +11,9 @@ import pytest
 
 from kvctl.cli.commands.observe import watch
 from kvctl.cli.commands.observe.watch import ChangeFeed, parse_position
-from kvctl.cluster.observe import node_files
-from kvctl.cluster_directory import ClusterDirectory
+from kvctl.cluster.monitoring import logs
 from kvctl.errors import MissedChangesError
+from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_directory import EVENT_FILE
 
@@ -44,7 +44,7 @@ class Told:
 
 @pytest.fixture
 def told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Told:
-    monkeypatch.setattr(node_files, "LOOK_EVERY_S", 0.0)
+    monkeypatch.setattr(logs, "LOOK_EVERY_S", 0.0)
     monkeypatch.setattr(watch, "POLL_INTERVAL_S", 0.0)
     return Told(tmp_path)
 

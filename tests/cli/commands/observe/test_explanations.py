@@ -14,11 +14,11 @@ from kvctl.cli.commands.observe.explanations import (
     explain_siblings,
 )
 from kvctl.cli.commands.observe.gossip import causes_of, doubts_told, since_when
-from kvctl.cluster.settings.guarantees.overlap import overlap
-from kvctl.cluster.settings.guarantees.quorums import explain_levels
-from kvctl.cluster.settings.up_options import UpOptions, new_config
-from kvctl.cluster_directory import cluster_directory
+from kvctl.cluster.config.explain import explain_levels
+from kvctl.cluster.config.quorum_overlap import overlap
+from kvctl.cluster.config.up_options import UpOptions, new_config
 from kvctl.dashboard.view.drawing.space_time import clock_time
+from kvctl.paths import cluster_directory
 from kvctl.schemas.cluster import (
     Belief,
     BeliefDocument,

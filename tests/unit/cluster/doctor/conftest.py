@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.disk.run_state import ClusterRun, Registry
-from kvctl.cluster_directory import ClusterDirectory, cluster_directory
+from kvctl.cluster.state.registry import ClusterRun, Registry
+from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl_node.runtime.security import create_keys
 from tests.unit.cluster.doctor.findings import CONFIG
 

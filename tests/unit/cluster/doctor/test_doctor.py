@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.disk.locking import hold_lock
-from kvctl.cluster.disk.run_state import ClusterRun, NodeRun, Registry
-from kvctl.cluster_directory import ClusterDirectory, cluster_directory
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.state.lock import hold_lock
+from kvctl.cluster.state.registry import ClusterRun, NodeRun, Registry
 from kvctl.errors import HomeError
+from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl_node.config import NodeSpec
 from tests.unit.cluster.doctor.findings import CONFIG, assert_mended, examine, the_only
 

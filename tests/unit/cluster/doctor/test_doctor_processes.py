@@ -14,22 +14,17 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster.disk.held_state import HeldState
-from kvctl.cluster.disk.run_state import ClusterRun, DeferredAction, NodeRun, Registry
 from kvctl.cluster.home import Home
-from kvctl.cluster.processes import strays
-from kvctl.cluster.processes.node_processes import (
-    ProcessState,
-    find_deferred,
-    start_time_s,
-    state_of,
-)
-from kvctl.cluster.processes.other_versions import THIS
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.processes import orphans
+from kvctl.cluster.processes.discovery import ProcessState, find_deferred, start_time_s, state_of
+from kvctl.cluster.processes.orphans import clear_place
 from kvctl.cluster.processes.spawn import spawn_deferred
-from kvctl.cluster.processes.strays import clear_place
-from kvctl.cluster_directory import ClusterDirectory, cluster_directory
+from kvctl.cluster.processes.version_skew import THIS
+from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.registry import ClusterRun, DeferredAction, NodeRun, Registry
 from kvctl.errors import AlreadyRunningError, ClusterNotFoundError
+from kvctl.paths import ClusterDirectory, cluster_directory
 from tests.unit.cluster.doctor.findings import CONFIG, assert_mended, examine
 
 Spawn = Callable[..., subprocess.Popen[bytes]]
@@ -68,7 +63,7 @@ def test_autoscaling_whose_process_died_is_started_again(
     home: Path, shop: ClusterDirectory, spawn: Spawn, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     started: list[ClusterDirectory] = []
-    monkeypatch.setattr("kvctl.cluster.lifecycle.beside.start_autoscaling", started.append)
+    monkeypatch.setattr("kvctl.cluster.lifecycle.sidecars.start_autoscaling", started.append)
     autoscale = msgspec.structs.replace(CONFIG.autoscale, enabled=True)
     shop.save(msgspec.structs.replace(CONFIG, autoscale=autoscale))
     assert examine(home) == [], "it stops with the cluster"
@@ -155,7 +150,7 @@ def test_no_cluster_is_made_beside_nodes_that_stand_still_and_were_moved_from_th
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(strays, "_NOTICE_S", 0.0)
+    monkeypatch.setattr(orphans, "_NOTICE_S", 0.0)
     elsewhere = tmp_path / "else where" / "clusters" / "shop"
     elsewhere.parent.mkdir(parents=True)
     process = spawn(shop, CONFIG.cluster_id, cwd=shop.path)

@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.observe import ask_nodes
-from kvctl.cluster.observe.ask_nodes import Snapshots
+from kvctl.cluster.monitoring import admin_connections
+from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.processes import readiness
-from kvctl.cluster.processes.node_processes import ProcessIdentity
+from kvctl.cluster.processes.discovery import ProcessIdentity
 from kvctl.cluster.processes.readiness import (
     missing_for_readiness,
     missing_for_reads,
     start_failure,
 )
-from kvctl.cluster_directory import cluster_directory
 from kvctl.errors import PortTakenError, WaitTimeoutError
+from kvctl.paths import cluster_directory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_directory import EXIT_FILE
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot, TransportSnapshot
@@ -148,7 +148,7 @@ def test_a_busy_node_is_not_called_silent_when_the_time_is_up(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     busy = BusyNodes()
-    monkeypatch.setattr(ask_nodes, "time", busy)
+    monkeypatch.setattr(admin_connections, "time", busy)
     monkeypatch.setattr(readiness, "AdminConnections", lambda *_: nullcontext(busy))
     monkeypatch.setattr(readiness, "_running", lambda *_: NAMES)
     config = ClusterConfig(tuple(map(NodeSpec, NAMES)))

@@ -12,16 +12,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cluster.disk.run_state import NodeRun
-from kvctl.cluster.processes.node_processes import (
+from kvctl.cluster.processes.discovery import (
     ProcessIdentity,
     ProcessState,
     start_time_s,
     wait_state,
 )
 from kvctl.cluster.processes.spawn import spawn_detached, spawn_node
-from kvctl.cluster_directory import ClusterDirectory
+from kvctl.cluster.state.registry import NodeRun
 from kvctl.errors import NodeStartError
+from kvctl.paths import ClusterDirectory
 from kvctl_node.config.node_directory import EXIT_FILE, EXIT_ROOM_FILE
 
 NOTE = b'{"code":74,"message":"The disk is full."}'

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.client.results import GetResult
-from kvctl.cluster.replicas.records.record_lines import kept_of, parse_kept
+from kvctl.transfer.jsonl import kept_of, parse_kept
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.restored_object import (
     CLOCK_MAX,

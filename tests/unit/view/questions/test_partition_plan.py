@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.cluster.faults.fault_links import described_links, partition_links
+from kvctl.cluster.faults.links import described_links, partition_links
 from kvctl.dashboard.view.picture.condition import reach_of
 from kvctl.dashboard.view.questions.partition_plan import BRIDGE, PRESETS, PartitionPlan, whole
 

@@ -1,4 +1,4 @@
-"""What `load`, `dump` and `restore` need beside `kvctl.cluster.replicas.records`.
+"""What `load`, `dump` and `restore` need beside `kvctl.transfer`.
 
 * `input_options`: the options of `load` that describe its input.
 * `outcome`: prints what became of the records.

@@ -14,7 +14,7 @@ import hashlib
 import sqlite3
 from typing import TYPE_CHECKING
 
-from kvctl.cluster.replicas.records.loading import DOUBTS_MORE
+from kvctl.transfer.loader import DOUBTS_MORE
 
 if TYPE_CHECKING:
     from kvctl.client import Client, Pending

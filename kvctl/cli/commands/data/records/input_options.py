@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from kvctl.cli.parameters import Between
-from kvctl.cluster.replicas.records.entries import ReadOptions
+from kvctl.transfer.entries import ReadOptions
 from kvctl_node.errors import InvalidRequestError
 
 

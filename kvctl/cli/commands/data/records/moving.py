@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING, cast
 from kvctl.cli.commands.data.conflicts import merged
 from kvctl.cli.commands.data.records.comparison import NAMED_MAX, Comparison
 from kvctl.client.results import encode_value
-from kvctl.cluster.replicas.records.entries import LoadedRecord
-from kvctl.cluster.replicas.records.loading import Loader, OnRefusal
 from kvctl.experiments.check.targets.store import bytes_of
 from kvctl.experiments.check.targets.store_client import connect_to
 from kvctl.experiments.check.targets.target import Asked
@@ -20,6 +18,8 @@ from kvctl.schemas.data import DefinitionDocument
 from kvctl.terminal.output import Table, one_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import counted
+from kvctl.transfer.entries import LoadedRecord
+from kvctl.transfer.loader import Loader, OnRefusal
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:

@@ -10,10 +10,10 @@ from itertools import chain, islice
 
 from kvctl.cli.failures import print_error_document
 from kvctl.cli.invocation import Invocation
-from kvctl.cluster.replicas.records.entries import Entry, InputReport
-from kvctl.cluster.replicas.records.loading import Loader
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.terminal.streams import print_error
+from kvctl.transfer.entries import Entry, InputReport
+from kvctl.transfer.loader import Loader
 from kvctl_node.errors import StoreError
 
 

@@ -27,7 +27,7 @@ from threading import Lock
 from typing import Final
 from urllib.parse import urlsplit
 
-from kvctl.cluster.observe.open_metrics import TextFormat
+from kvctl.metrics.exposition import TextFormat
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 LOOPBACK: Final = "127.0.0.1"

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.cluster import Cluster
-from kvctl.cluster_directory import cluster_directory
+from kvctl.cluster.manager import Cluster
 from kvctl.errors import UndecidedError
 from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.experiments.check.targets.kvctl_cluster import KvctlCluster, promises_of
+from kvctl.paths import cluster_directory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 
 

@@ -1,0 +1,137 @@
+"""The processes beside the nodes: the gateway (`kvctl.gateway`), and those of autoscaling.
+
+They stop with the cluster. Killed, they stay dead until `kvctl up`, as a node does, and
+`kvctl status` and `kvctl doctor` say so.
+"""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import asdict
+
+from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.processes.discovery import ProcessIdentity, end_processes, find_deferred
+from kvctl.cluster.processes.ports import check_port, is_listening
+from kvctl.cluster.processes.spawn import spawn_deferred, start_autoscaling
+from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
+from kvctl.cluster.state.locked_state import HeldState
+from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.gateway.settings import HOST, LOG_FILE, GatewaySettings, read_settings, write_settings
+from kvctl.paths import ClusterDirectory
+from kvctl.schemas.cluster import GatewayDocument
+from kvctl_node.config import ClusterConfig
+
+WORDS_BESIDE: Final = {"gateway": "the Redis gateway", "autoscale": "the autoscaler"}
+_GRACE_S: Final = 2.0
+_START_S: Final = 20.0
+_LOOK_S: Final = 0.05
+
+
+def missing_beside(state: HeldState) -> list[str]:
+    """Those that should run beside the nodes of a running cluster, and do not."""
+    wanted = {
+        "gateway": read_settings(state.directory) is not None,
+        "autoscale": state.config.autoscale.enabled,
+    }
+    return [
+        name
+        for name, is_wanted in wanted.items()
+        if is_wanted and not find_deferred(state.directory.path, f"--{name}")
+    ]
+
+
+def start_beside(held: HeldState, name: str) -> None:
+    """Start one that is missing. Raises what `set_gateway` raises."""
+    if name == "autoscale":
+        start_autoscaling(held.directory)
+    else:
+        set_gateway(held, read_settings(held.directory))
+
+
+# ------------------------------------------------------------------ autoscaling
+
+
+def steer_autoscaling(held: HeldState) -> None:
+    """Start its processes, or end them, as its settings are now."""
+    running = find_deferred(held.directory.path, "--autoscale")
+    if not held.config.autoscale.enabled:
+        end_processes(running, grace_s=_GRACE_S)
+    elif not running and held.processes():
+        start_autoscaling(held.directory)
+
+
+def autoscale_document(directory: ClusterDirectory, config: ClusterConfig) -> AutoscaleDocument:
+    """The settings of autoscaling, and what it found when it last looked."""
+    found = asdict(read_state(directory))
+    at_ms = found.pop("at_ms")
+    return AutoscaleDocument(
+        **asdict(config.autoscale),
+        **found,
+        running=bool(find_deferred(directory.path, "--autoscale")),
+        age_ms=time.time_ns() // 1_000_000 - at_ms if at_ms else None,
+    )
+
+
+# ------------------------------------------------------------------ the gateway
+
+
+def find_gateway(directory: Path) -> list[ProcessIdentity]:
+    """Its process, if it runs."""
+    return find_deferred(directory, "--gateway")
+
+
+def is_serving(directory: ClusterDirectory, settings: GatewaySettings) -> bool:
+    """Return True if this cluster's gateway process holds the configured port.
+
+    A successful connection would prove nothing, because another server may be using the port.
+    """
+    return any(is_listening(process.pid, settings.port) for process in find_gateway(directory.path))
+
+
+def gateway_document(directory: ClusterDirectory) -> GatewayDocument:
+    """Describe the gateway, which counts as running only if it listens on the configured port."""
+    settings, processes = read_settings(directory), find_gateway(directory.path)
+    return GatewayDocument(
+        running=settings is not None and is_serving(directory, settings),
+        port=settings.port if settings else None,
+        password=bool(settings and settings.password_file),
+        pid=processes[0].pid if processes else None,
+    )
+
+
+def set_gateway(held: HeldState, settings: GatewaySettings | None) -> None:
+    """Start the gateway, anew if it runs with other settings; None ends it.
+
+    Raises `ConfigError`, `PortTakenError`, `NodeStartError`.
+    """
+    running = find_gateway(held.directory.path)
+    now = read_settings(held.directory)
+    if now is not None and not is_serving(held.directory, now):
+        now = None
+    if settings is not None and settings == now:
+        return
+    if settings is not None:  # raises before anything is changed
+        settings.password()
+        if now is None or now.port != settings.port:
+            check_port(HOST, settings.port, "Redis gateway")
+    end_processes(running, grace_s=_GRACE_S)
+    write_settings(held.directory, settings)
+    if settings is not None:
+        _start(held, settings)
+
+
+def _start(held: HeldState, settings: GatewaySettings) -> None:
+    """Start the process, and wait until it takes connections."""
+    directory = held.directory
+    spawn_deferred(directory, "gateway", "--gateway", "redis")
+    for _ in looks(_START_S, every_s=_LOOK_S):
+        if is_serving(directory, settings):
+            return
+        if not find_gateway(directory.path):
+            said = (directory.path / LOG_FILE).read_text(errors="replace").splitlines()
+            reason = said[-1] if said else "the process exited immediately"
+            raise NodeStartError(f"the Redis gateway failed to start: {reason}")
+    raise WaitTimeoutError(f"the Redis gateway did not accept connections within {_START_S:.0f} s")

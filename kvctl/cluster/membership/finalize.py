@@ -1,0 +1,146 @@
+"""After a change: what is no member any more is stopped, and its directory goes.
+
+N follows the number of members in a small cluster, and the configuration follows the nodes.
+
+A removed node keeps running until enough others use the map without it. Before that, it may be the
+only node that knows the decision. A joining node is kept while the vote on adding it can still
+succeed: while any node reports a vote, or while a member that may hold the proposal is
+unresponsive.
+
+A member that left has handed over all its data, so its directory is deleted. A member that was
+declared lost may have the only copy of something, so its directory is set aside.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+import msgspec
+
+from kvctl.cluster.config.diff import with_capacities, with_quorum
+from kvctl.cluster.lifecycle.nodes import stop_nodes
+from kvctl.cluster.membership.progress import are_voting, newest_of
+from kvctl.cluster.monitoring.admin_client import ANSWER_TIMEOUT_S, NodeCommands
+from kvctl.cluster.monitoring.admin_connections import Snapshots
+from kvctl.cluster.processes.spawn import see_members_through
+from kvctl.cluster.state.autoscale import forget_added
+from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.registry import ClusterRun
+from kvctl.errors import HomeError
+from kvctl.paths import REMOVED_FOLDER, make_private_directory
+from kvctl_node.config import QuorumConfig
+from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
+
+
+def settle(held: HeldState) -> None:
+    """Part from the nodes that are no members any more, and may go."""
+    with NodeCommands(held.directory, held.config) as nodes:
+        answers = nodes.told(CHANGES)
+        snapshots = nodes.connections.ask_status(answers, timeout_s=ANSWER_TIMEOUT_S)
+    held.remember_snapshots(snapshots)
+    _follow_quorum(held, snapshots)
+    _follow_capacities(held, newest_of(answers))
+    for name in dispensable(held.config.names, answers, held.run):
+        has_handed_over = name in answers and not held.run.node(name).given_up
+        discard_node(held, name, is_empty=has_handed_over)
+
+
+def resume_change(held: HeldState) -> None:
+    """Tidy up after a change that nobody follows any more, or see it through.
+
+    The cluster may have been stopped amid it, or the command that began it killed.
+    """
+    settle(held)
+    with NodeCommands(held.directory, held.config) as nodes:
+        answers = nodes.told(CHANGES)
+    newest = newest_of(answers)
+    if newest is None:
+        return
+    if newest.pending or are_voting(answers) or newest.members.keys() != set(held.config.names):
+        see_members_through(held.directory)
+
+
+def _follow_quorum(held: HeldState, snapshots: Snapshots) -> None:
+    """Write down the N, R and W that the nodes go by, where N is another."""
+    newest = max(snapshots.values(), key=lambda one: one.ring_epoch, default=None)
+    config = held.config
+    if newest is None or (newest.quorum.n, newest.replicas) == (config.quorum.n, config.replicas):
+        return
+    quorum = QuorumConfig(**msgspec.structs.asdict(newest.quorum))
+    held.save(msgspec.structs.replace(with_quorum(config, quorum), replicas=newest.replicas))
+
+
+def _follow_capacities(held: HeldState, newest: ChangesAnswer | None) -> None:
+    """Write down the capacities that the nodes go by: a change of them may have been taken back."""
+    if newest is not None and newest.epoch and not newest.pending:
+        config = with_capacities(held.config, newest.capacities)
+        if config != held.config:
+            held.save(config)
+
+
+def undecided_joiners(
+    names: Sequence[str], answers: Mapping[str, ChangesAnswer], run: ClusterRun
+) -> tuple[str, ...]:
+    """Return the nodes that a proposal held by an unresponsive member could still add.
+
+    A proposal applies to one epoch, so it expires as soon as a later topology is decided.
+    """
+    newest = newest_of(answers)
+    if newest is None or newest.members.keys() - newest.lost <= answers.keys():
+        return ()
+    return tuple(
+        name
+        for name in names
+        if name not in newest.members and run.node(name).proposed_epoch > newest.epoch
+    )
+
+
+def dispensable(
+    names: tuple[str, ...], answers: Mapping[str, ChangesAnswer], run: ClusterRun | None = None
+) -> Iterator[str]:
+    """Yield the nodes that are not members, cannot become members, and are safe to stop.
+
+    `run` records which nodes were proposed as members.
+    """
+    newest = newest_of(answers)
+    if newest is None or not newest.epoch:
+        return
+    left = newest.members.keys() - newest.lost
+    know = [name for name in left if name in answers and answers[name].epoch == newest.epoch]
+    is_final = 2 * len(know) > len(left) and not are_voting(answers)
+    undecided = undecided_joiners(names, answers, run) if run else ()
+    for name in names:
+        may_stop = name in answers and answers[name].may_stop
+        if name not in newest.members and name not in undecided and (is_final or may_stop):
+            yield name
+
+
+def discard_node(held: HeldState, name: str, *, is_empty: bool) -> None:
+    """End a node that is no member, and part from its disk. Its name can be used again.
+
+    `is_empty`: nothing on the disk is missed. The key stays: clients know the name by it.
+    """
+    stop_nodes(held, (name,))
+    specs = tuple(spec for spec in held.config.nodes if spec.name != name)
+    held.save(msgspec.structs.replace(held.config, nodes=specs))
+    path = held.directory.node(name)
+    try:
+        if path.exists():
+            aside = _free_place(held.directory.path / REMOVED_FOLDER, name)
+            path.rename(aside)
+            if is_empty:
+                shutil.rmtree(aside)
+    except OSError as error:
+        raise HomeError(f"cannot remove node directory {path}: {error.strerror}") from error
+    held.remember_of((name,), given_up=False, proposed_epoch=0, ring_epoch=0)
+    forget_added(held.directory, name)
+
+
+def _free_place(folder: Path, name: str) -> Path:
+    make_private_directory(folder)
+    number = 1
+    while (place := folder / f"{name}.{number}").exists():
+        number += 1
+    return place

@@ -1,0 +1,63 @@
+"""The last result of autoscaling: for people, and for the next worker."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from kvctl.paths import ClusterDirectory, write_private_file
+from kvctl_node.config import AutoscaleConfig
+from kvctl_node.config.documents import UNREADABLE
+
+STATE_FILE: Final = "autoscale.json"
+
+
+class AutoscaleState(msgspec.Struct, frozen=True, kw_only=True):
+    """The content of `autoscale.json` in the cluster's directory."""
+
+    added: tuple[str, ...] = ()
+    """Servers that autoscaling added, oldest first: only these are ever removed."""
+    at_ms: int = 0
+    """Wall-clock time of the last sample."""
+    load: float = 0.0
+    why: str = ""
+    blocked: tuple[str, ...] = ()
+
+
+class AutoscaleDocument(AutoscaleConfig, frozen=True, kw_only=True):
+    """The autoscaling settings and the latest load sample, as printed by `kvctl autoscale`."""
+
+    running: bool
+    """Whether the autoscaler process is running."""
+    added: tuple[str, ...]
+    """Nodes that the autoscaler added. It removes only these nodes."""
+    load: float
+    """Cluster load as a fraction of total capacity, where 1 means fully loaded."""
+    why: str
+    """Reason for the latest scaling decision."""
+    blocked: tuple[str, ...]
+    """Reasons that the autoscaler cannot add or remove a node although the load calls for it."""
+    age_ms: int | None
+    """Milliseconds since the latest load sample, or null if none has been taken."""
+
+
+def read_state(directory: ClusterDirectory) -> AutoscaleState:
+    """The last state; an empty one if there is none."""
+    try:
+        return msgspec.json.decode((directory.path / STATE_FILE).read_bytes(), type=AutoscaleState)
+    except (OSError, *UNREADABLE):
+        return AutoscaleState()
+
+
+def forget_added(directory: ClusterDirectory, name: str) -> None:
+    """A server is gone: a person may use its name again. Raises as `write_state`."""
+    state = read_state(directory)
+    if name in state.added:
+        added = tuple(one for one in state.added if one != name)
+        write_state(directory, msgspec.structs.replace(state, added=added))
+
+
+def write_state(directory: ClusterDirectory, state: AutoscaleState) -> None:
+    """Raises `HomeError` if the file cannot be written."""
+    write_private_file(directory.path / STATE_FILE, msgspec.json.encode(state))

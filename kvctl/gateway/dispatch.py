@@ -1,0 +1,114 @@
+"""Finds the function for a command, or the reason why the command is refused."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from kvctl.client.clock import monotonic
+from kvctl.gateway.connection_commands import CONNECTION_COMMANDS, FOR_STRANGERS
+from kvctl.gateway.context import Command, Store
+from kvctl.gateway.key_commands import KEY_COMMANDS, NO_EXPIRY, NO_STEP, SIBLING_COMMANDS
+from kvctl.gateway.resp_encoder import failure
+from kvctl.gateway.scan_commands import LISTING_COMMANDS
+from kvctl.gateway.session import Answer, RefusedMulti, Session
+from kvctl_node.errors import StoreError
+
+COMMANDS: Final[dict[bytes, Command]] = {
+    **CONNECTION_COMMANDS,
+    **KEY_COMMANDS,
+    **LISTING_COMMANDS,
+    **SIBLING_COMMANDS,
+}
+
+_ONE_STEP = """
+    INCR INCRBY INCRBYFLOAT DECR DECRBY APPEND SETRANGE SETNX MSETNX GETSET GETDEL RENAME RENAMENX
+    COPY SETBIT BITFIELD
+"""
+_TIME = """
+    EXPIRE EXPIREAT PEXPIRE PEXPIREAT PERSIST SETEX PSETEX GETEX
+"""
+_TRANSACTIONS = """
+    MULTI EXEC DISCARD WATCH UNWATCH EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT FCALL FUNCTION
+"""
+_OTHER_VALUES = """
+    LPUSH RPUSH LPOP RPOP LRANGE LLEN LINDEX LSET LREM LTRIM BLPOP BRPOP SADD SREM SMEMBERS SCARD
+    SISMEMBER SPOP SINTER SUNION SDIFF SSCAN HSET HSETNX HGET HGETALL HDEL HEXISTS HKEYS HVALS HLEN
+    HMSET HMGET HINCRBY HSCAN ZADD ZRANGE ZRANGEBYSCORE ZREM ZSCORE ZCARD ZCOUNT ZRANK ZINCRBY
+    ZPOPMIN ZSCAN XADD XRANGE XREAD XLEN PFADD PFCOUNT GEOADD
+"""
+_CHANNELS = "SUBSCRIBE PSUBSCRIBE SSUBSCRIBE PUBLISH SPUBLISH MONITOR"
+_ALL_KEYS = "FLUSHALL FLUSHDB"
+_CLUSTER = ("CLUSTER", "READONLY", "READWRITE", "ASKING")
+_NO_CLUSTER = "This instance has cluster support disabled"
+"""The words of Redis: by them a client for clusters knows that it needs another client."""
+
+REASONS: Final = (
+    (_ONE_STEP, NO_STEP),
+    (_TIME, NO_EXPIRY),
+    (
+        _TRANSACTIONS,
+        "a leaderless store cannot order writes across keys; use a pipeline without a transaction",
+    ),
+    (
+        _OTHER_VALUES,
+        "values are plain strings, and a collection stored as one would lose concurrent updates",
+    ),
+    (_CHANNELS, "the gateway has no channels; use `kvctl events -f` to follow cluster activity"),
+    (_ALL_KEYS, "the gateway has no bulk delete; use `kvctl down --purge` to remove the cluster"),
+)
+"""Redis commands whose guarantees a leaderless store cannot give, and why."""
+REFUSED: Final = {name.encode(): reason for names, reason in REASONS for name in names.split()}
+"""Reasons by command."""
+
+
+def dispatch(store: Store, session: Session, arguments: list[bytes]) -> None:
+    """Carry out one command. HOT PATH."""
+    if not arguments:
+        return
+    store.commands += 1
+    name = arguments[0]
+    command = COMMANDS.get(name)
+    if command is None:
+        name = name.upper()
+        command = COMMANDS.get(name)
+    if session.multi is not None and name != b"RESET":
+        command = None
+    answer = session.expect()
+    if not session.authenticated and name not in FOR_STRANGERS:
+        answer.refuse("Authentication required.", "NOAUTH")
+    elif command is None:
+        _refuse(answer, name)
+    elif not command.accepts(len(arguments)):
+        words = name.decode("ascii", "replace").lower()
+        answer.refuse(f"wrong number of arguments for '{words}' command")
+    else:
+        try:
+            command.run(store, answer, arguments)
+        except StoreError as error:
+            # Invalid arguments are refused before any request begins.
+            answer.data = failure(error)
+
+
+def _refuse(answer: Answer, name: bytes) -> None:
+    """Say why. What a client sends together with MULTI is refused, too."""
+    session = answer.session
+    words = name[:64].decode("ascii", "replace")
+    reason = REFUSED.get(name)
+    if words in _CLUSTER:
+        answer.refuse(_NO_CLUSTER)
+        return
+    if session.multi is not None:
+        session.multi.tell()
+        if name not in (b"EXEC", b"DISCARD"):
+            answer.refuse(
+                f"{words} was not executed because MULTI was rejected; send DISCARD to continue"
+            )
+            return
+        session.multi = None
+    elif name == b"MULTI":
+        session.multi = RefusedMulti(answer, f"{words} is not supported: {reason}", monotonic())
+        return
+    if reason is None:
+        answer.refuse(f"unknown command '{words}'; use COMMAND LIST to see the supported commands")
+    else:
+        answer.refuse(f"{words} is not supported: {reason}")

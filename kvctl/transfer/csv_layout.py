@@ -1,0 +1,209 @@
+"""Finds where a table starts, its delimiter, its header, and its key and value columns.
+
+The first row is a header if it names the key column. It is data if the table has two
+columns and the first two keys differ only in their digits, as `c1` and `c2` do. Anything else is
+ambiguous and needs an option. Only the lines that the decision requires are read, so that a slow
+pipe is not held up.
+"""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from kvctl.transfer.entries import ReadOptions, normalized, shown, shown_names
+from kvctl_node.errors import InvalidRequestError
+
+DELIMITERS = {",": "commas", ";": "semicolons", "\t": "tabs", "|": "vertical bars"}
+_SEARCHED_LINES_MAX = 30
+_SEPARATOR_LINE = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)
+_DIGITS = re.compile(r"\d+")
+_PAIR = 2
+"""The width of a table that has only keys and values."""
+
+Line = tuple[int, str]
+"""A line's number and its text."""
+
+
+class Start(NamedTuple):
+    """The beginning of a table."""
+
+    lines: list[Line]
+    """The lines that were read ahead, starting with the first row."""
+    delimiter: str
+    has_header: bool
+    titles: int = 0
+    """Number of nonblank lines that were skipped above the header."""
+
+
+class Columns(NamedTuple):
+    """Zero-based column positions. Without a value column, each row is stored as JSON."""
+
+    key: int
+    value: int | None
+
+
+def split(text: str, delimiter: str) -> list[str]:
+    """Return the cells of one line, without trailing empty ones."""
+    return trimmed(next(csv.reader([text], delimiter=delimiter, skipinitialspace=True), []))
+
+
+def trimmed(cells: list[str]) -> list[str]:
+    """Return `cells` without trailing empty ones."""
+    end = len(cells)
+    while end and not cells[end - 1].strip():
+        end -= 1
+    return cells[:end]
+
+
+def find_start(lines: Iterator[Line], options: ReadOptions) -> Start | None:
+    """Read up to the first row. Return None if there is none.
+
+    Raises `InvalidRequestError` if the delimiter or the header is ambiguous.
+    """
+    given = options.delimiter or ("\t" if options.format == "tsv" else "")
+    seen: list[Line] = []
+    rows: list[Line] = []
+    for line in lines:
+        if not rows and (separator := _SEPARATOR_LINE.fullmatch(line[1])):
+            given = given or separator[1]
+            continue
+        is_blank = not line[1].strip(' \r\n"' + (given or "".join(DELIMITERS)))
+        if rows or not is_blank:
+            seen.append(line)
+        if is_blank:
+            continue
+        delimiters = given or "".join(DELIMITERS)
+        if options.header is not False and (
+            delimiter := _header_delimiter(line, delimiters, options)
+        ):
+            _require_titles(rows, line, delimiter)
+            return Start([line], delimiter, True, len(rows))
+        rows.append(line)
+        if options.header is not None:
+            return Start(seen, given or _only_delimiter(line), options.header)
+        if len(rows) == _PAIR and (delimiter := _data_delimiter(rows, delimiters)):
+            return Start(seen, delimiter, False)
+        if len(seen) >= _SEARCHED_LINES_MAX:
+            break
+    if not rows:
+        return None
+    raise _no_header(rows, given, options)
+
+
+def _header_delimiter(line: Line, delimiters: str, options: ReadOptions) -> str | None:
+    """Return the delimiter that splits `line` into cells that name the key or value column."""
+    names = [name for name in (options.key, options.value) if name and not name.isdecimal()]
+    # A cell that says `value` is not proof enough: it is common in sample data.
+    for name in names or ["key"]:
+        for delimiter in delimiters:
+            cells = split(line[1], delimiter)
+            if len(cells) > 1 and normalized(name) in map(normalized, cells):
+                return delimiter
+    return None
+
+
+def _data_delimiter(rows: list[Line], delimiters: str) -> str | None:
+    """Return the delimiter that splits two lines into key-value pairs with similar keys."""
+    for delimiter in delimiters:
+        first, second = (
+            [_DIGITS.sub("0", cell) for cell in split(text, delimiter)] for _, text in rows
+        )
+        if len(first) != _PAIR or len(second) != _PAIR or first[0] != second[0]:
+            continue
+        # `2023,2024` and `col1,col2` are likely headers.
+        is_clear = first[0] != first[1] and not any(other in first[0] for other in DELIMITERS)
+        if "0" in first[0] and is_clear:
+            return delimiter
+    return None
+
+
+def _require_titles(rows: list[Line], header: Line, delimiter: str) -> None:
+    """Raise `InvalidRequestError` if a line above the header could be data."""
+    for number, text in rows:
+        if not text.startswith("#") and sum(map(bool, split(text, delimiter))) > 1:
+            raise InvalidRequestError(
+                f"line {header[0]} looks like a header, but line {number} above it looks like data",
+                hint=f"pass --skip-lines {header[0] - 1} to start at the header, or --no-header "
+                "to load every line",
+            )
+
+
+def _only_delimiter(line: Line) -> str:
+    found = [delimiter for delimiter in DELIMITERS if len(split(line[1], delimiter)) > 1]
+    if len(found) > 1:
+        raise InvalidRequestError(
+            f"ambiguous delimiter: line {line[0]} contains {' and '.join(map(repr, found))}",
+            hint="specify it with --delimiter",
+        )
+    return found[0] if found else ","
+
+
+def _no_header(rows: list[Line], given: str, options: ReadOptions) -> InvalidRequestError:
+    splits = [(number, split(text, each)) for number, text in rows for each in given or DELIMITERS]
+    number, cells = next((row for row in splits if len(row[1]) > 1), splits[0])
+    for option, name in (("--key", options.key), ("--value", options.value)):
+        if name and not name.isdecimal():
+            return _unknown_column(option, name, cells)
+    as_header = "--header" if options.key else "--key with the name of the key column"
+    return InvalidRequestError(
+        f"cannot tell whether line {number} is a header: none of its cells "
+        f"({shown_names(cells)}) is named 'key'",
+        hint=f"pass {as_header} if it is a header, or --no-header if it is data",
+    )
+
+
+def find_columns(first_row: list[str], has_header: bool, options: ReadOptions) -> Columns:
+    """Choose the key and value columns. Raises `InvalidRequestError` if that is ambiguous."""
+    width = len(first_row)
+    names = first_row if has_header else [""] * width
+    key = _position("--key", options.key, names)
+    value = _position("--value", options.value, names)
+    if value == key and not options.value:
+        value = None
+    if width <= _PAIR and key is None and (not has_header or all(map(str.strip, names))):
+        key, value = (1, 0) if value == 0 and width == _PAIR else (0, 1)
+    if key is None:
+        raise InvalidRequestError(
+            f"cannot tell which of {width} columns holds the key: {shown_names(first_row)}",
+            hint="pass its name or number to --key",
+        )
+    if value is None and not has_header:
+        if width > _PAIR:
+            raise InvalidRequestError(
+                f"cannot tell which of {width} columns holds the value: {shown_names(first_row)}",
+                hint="pass its number to --value",
+            )
+        value = 1 - key
+    named = [name.strip() for name in names if name.strip()]
+    if value is None and len(set(named)) < len(named):
+        raise InvalidRequestError(
+            f"cannot store rows as JSON objects: duplicate column names in {shown_names(names)}",
+            hint="rename the columns, or choose one with --value",
+        )
+    return Columns(key, value)
+
+
+def _position(option: str, given: str | None, names: list[str]) -> int | None:
+    if given and given.isdecimal() and 1 <= int(given) <= max(len(names), _PAIR):
+        return int(given) - 1
+    wanted = given or option.removeprefix("--")
+    found = [index for index, name in enumerate(names) if normalized(name) == normalized(wanted)]
+    if len(found) > 1:
+        raise InvalidRequestError(
+            f"columns {found[0] + 1} and {found[1] + 1} are both named {shown(wanted)}",
+            hint=f"pass the number of the right column to {option}",
+        )
+    if given and not found:
+        raise _unknown_column(option, given, names)
+    return found[0] if found else None
+
+
+def _unknown_column(option: str, given: str, names: list[str]) -> InvalidRequestError:
+    choices = f"one of {shown_names(names)}, or " if any(names) else ""
+    return InvalidRequestError(
+        f"unknown column {shown(given)}",
+        hint=f"pass {option} {choices}a number from 1 to {len(names)}",
+    )

@@ -1,0 +1,92 @@
+"""Reads JSON input. The first object determines which of these formats it has:
+
+* kvctl's own records (`record_lines`);
+* arbitrary objects, with the fields that `--key` and `--value` name (`json_objects`);
+* one object that maps keys to values (`json_map`);
+* an export of etcd or Consul (`store_exports`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from itertools import chain
+from typing import IO
+
+from kvctl.text.json_stream import Text
+from kvctl.transfer import json_map, store_exports
+from kvctl.transfer.entries import Entry, InputReport, LoadedRecord, ReadOptions, shown
+from kvctl.transfer.json_objects import parse_object
+from kvctl.transfer.jsonl import Fields, fields_of, line_too_long, parse_record, read_lines
+from kvctl_node.errors import InvalidRequestError
+
+_Records = Iterable[LoadedRecord | InvalidRequestError]
+_DESCRIPTIONS = {
+    "map": "reading a JSON object as keys and values",
+    "etcd": "reading an etcd export: decoding keys and values from base64",
+    "consul": "reading a Consul export: decoding values from base64",
+}
+
+
+def read_json(
+    stream: IO[bytes], options: ReadOptions, report: InputReport, *, is_array: bool
+) -> Iterator[Entry]:
+    """Yield an entry for each record. `is_array` says whether the input starts with `[`."""
+    texts = read_lines(stream)
+    first = next(texts, None)
+    if first is None:
+        return
+    start = [first]
+    fields = _fields_if_valid(first[1])
+    report.format = "json" if options.format == "auto" else options.format
+    if options.key or options.value:
+        if report.format != "json":
+            raise InvalidRequestError(f"--key and --value do not apply to --format {report.format}")
+        key = options.key or "key"
+        value = f"field {shown(options.value)}" if options.value else "the entire object"
+        report.description = f"reading JSON objects: key is field {shown(key)}, value is {value}"
+        yield from _entries(
+            chain(start, texts), lambda text: [parse_object(text, key, options.value)]
+        )
+        return
+    if report.format == "json" and fields is not None:
+        if "key" in fields or "key_base64" in fields:
+            store_exports.warn_if_encoded(fields, report)
+        elif exporter := store_exports.exporter_of(fields):
+            report.format = exporter
+        elif not is_array and json_map.is_map(fields):
+            # A sequence of such objects is a list of records without a `key` field, not a map.
+            second = next(texts, None)
+            if second is None:
+                report.format = "map"
+            else:
+                start.append(second)
+    report.description = _DESCRIPTIONS.get(report.format, "")
+    parsers: dict[str, Callable[[bytes], _Records]] = {
+        "json": lambda text: [parse_record(text, report.ignored_fields)],
+        "map": json_map.parse_map,
+        "etcd": partial(store_exports.parse_etcd, report=report),
+        "consul": store_exports.parse_consul,
+    }
+    yield from _entries(chain(start, texts), parsers[report.format])
+
+
+def _fields_if_valid(text: bytes | None) -> Fields | None:
+    try:
+        return fields_of(text or b"")
+    except InvalidRequestError:
+        return None  # reported when the text is parsed as a record
+
+
+def _entries(texts: Iterable[Text], parse: Callable[[bytes], _Records]) -> Iterator[Entry]:
+    for line, text in texts:
+        if text is None:
+            yield Entry(line, 0, line_too_long())
+            continue
+        size = len(text)
+        try:
+            for record in parse(text):
+                yield Entry(line, size, record)
+                size = 0
+        except InvalidRequestError as error:
+            yield Entry(line, size, error)

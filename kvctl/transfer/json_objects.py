@@ -1,0 +1,34 @@
+"""Reads arbitrary JSON objects, using the fields that `--key` and `--value` name."""
+
+from __future__ import annotations
+
+import msgspec
+
+from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, normalized, shown, shown_names
+from kvctl.transfer.jsonl import Fields, fields_of, key_text, value_text
+from kvctl_node.errors import InvalidRequestError
+
+
+def parse_object(text: bytes, key_field: str, value_field: str | None) -> LoadedRecord:
+    """Return the record for one object. Without `value_field`, the value is the object itself.
+
+    Raises `InvalidRequestError`.
+    """
+    fields = fields_of(text)
+    key = key_text(_field(fields, key_field, "--key"))
+    value = value_text(_field(fields, value_field, "--value") if value_field else text.strip())
+    if value is None:
+        raise RefusedRecordError(key, "the record has no value")
+    return LoadedRecord(key, (value.encode(),))
+
+
+def _field(fields: Fields, name: str, option: str) -> msgspec.Raw:
+    if name in fields:
+        return fields[name]
+    matches = [raw for other, raw in fields.items() if normalized(other) == normalized(name)]
+    if len(matches) == 1:
+        return matches[0]
+    raise InvalidRequestError(
+        f"invalid record: missing field {shown(name)}",
+        hint=f"pass one of the object's fields to {option}: {shown_names(list(fields))}",
+    )

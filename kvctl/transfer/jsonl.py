@@ -1,0 +1,247 @@
+"""The lines of `load` and `dump`: one record each, every byte of a value preserved.
+
+    {"key":"user:1","value":"alice","enc":"utf-8"}
+    {"key":"photo","value":"/9j/4AAQ...","enc":"base64"}
+    {"key":"cart:7","siblings":[{"value":"a","enc":"utf-8","deleted":false,...},{...}]}
+    {"key_base64":"/wA=","value":"a","enc":"utf-8"}
+
+The last one is of another store, whose keys may be no text. It has no `key`, so that whoever does
+not know such keys refuses it.
+
+`load` also reads what `get`, `scan` and `conflicts` print with `-o jsonl`: the fields are the same.
+It ignores unknown fields, with one warning for each name. How the records are laid out doesn't
+matter (`kvctl.text.json_stream`).
+
+A key that is a number, or a value that is not a string, is stored as its JSON text. Numbers are
+never parsed, so they keep every digit.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterator
+from operator import itemgetter
+from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
+
+import msgspec
+
+from kvctl.text.escaping import command
+from kvctl.text.json_stream import UNCLOSED, Text, json_texts
+from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, normalized, shown_names
+from kvctl.transfer.input_stream import ENCODING_HINT
+from kvctl_node.causality.restored_object import KeptObject
+from kvctl_node.config.documents import UNREADABLE, why_unreadable
+from kvctl_node.errors import InvalidRequestError
+
+if TYPE_CHECKING:
+    from kvctl.client import GetResult
+
+LINE_BYTES_MAX = 128 * 1024 * 1024
+"""A longer line is refused, because a line has to fit into memory."""
+_HINT = 'write each record as {"key": "...", "value": "..."}'
+_NO_VALUE_HINT = (
+    "name the value's field with --value, or pass `--key key` to store entire objects, or "
+    "`--format map` to store each field as a key"
+)
+_NULL = msgspec.Raw(b"null")
+
+Fields = dict[str, msgspec.Raw]
+"""The members of a JSON object, with their values still unparsed."""
+T = TypeVar("T")
+
+
+class _Content(msgspec.Struct):
+    value: msgspec.Raw = _NULL
+    enc: Literal["utf-8", "base64"] = "utf-8"
+
+
+class _VersionLine(_Content):
+    deleted: bool = False
+    version: list[tuple[str, int]] = []
+    dot: tuple[str, int] | None = None
+
+
+class _RecordLine(_Content):
+    key: msgspec.Raw = _NULL
+    key_base64: str | None = None
+    siblings: list[_VersionLine] | None = None
+
+
+class _BareLine(_RecordLine, forbid_unknown_fields=True):
+    """Most lines: they have no other fields."""
+
+
+_decoder = msgspec.json.Decoder(_RecordLine)
+_bare_decoder = msgspec.json.Decoder(_BareLine)
+_fields_decoder = msgspec.json.Decoder(Fields)
+_string_decoder = msgspec.json.Decoder(str)
+_PRINTED_ONLY = {"found", "context", "coordinator", "replied", "degraded", "explanation"}
+"""Fields in the output of `get` and `scan` that describe the read and not the record."""
+
+
+def parse_record(line: bytes, ignored: set[str] | None = None) -> LoadedRecord:
+    """The record in a line. Raises `InvalidRequestError`.
+
+    Names of fields that no record has are added to `ignored`.
+    """
+    key, record = _record_in(line, set() if ignored is None else ignored)
+    if record.siblings is None:
+        if record.value == _NULL:
+            hint = "" if "value" in fields_of(line) else _NO_VALUE_HINT
+            raise RefusedRecordError(key, "the record has no value", hint)
+        return LoadedRecord(key, (_bytes_in(key, record),))
+    if not record.siblings:
+        raise RefusedRecordError(key, "the record has an empty list of siblings")
+    if record.value != _NULL:
+        raise RefusedRecordError(key, "a record cannot have both a value and siblings")
+    return LoadedRecord(key, tuple(_version(key, each) for each in record.siblings))
+
+
+def parse_kept(line: bytes) -> tuple[str, KeptObject]:
+    """The key in a line of a backup, and its versions with their clock.
+
+    Raises `InvalidRequestError`.
+    """
+    key, record = _record_in(line, set())
+    siblings = record.siblings or []
+    dots = [one.dot for one in siblings if one.dot is not None]
+    if not siblings or len(dots) < len(siblings):
+        raise RefusedRecordError(key, "invalid backup record: version information is missing")
+    found = zip(dots, siblings, strict=True)
+    versions = tuple((*dot, _version(key, one)) for dot, one in sorted(found, key=itemgetter(0)))
+    return key, KeptObject(dict(siblings[0].version), versions)
+
+
+def kept_of(result: GetResult) -> KeptObject | None:
+    """The same of a key as it is in the cluster; None if it is not found."""
+    siblings = result.siblings
+    if not siblings:
+        return None
+    return KeptObject(dict(siblings[0].version), tuple((*one.dot, one.value) for one in siblings))
+
+
+def decoded(text: bytes | msgspec.Raw, decoder: msgspec.json.Decoder[T]) -> T:
+    """Decode JSON text. Raises `InvalidRequestError`."""
+    try:
+        return decoder.decode(text)
+    except UNREADABLE as error:
+        raise _unreadable(error, bytes(text)) from error
+
+
+def fields_of(text: bytes) -> Fields:
+    """Return the members of a JSON object. Raises `InvalidRequestError`."""
+    return decoded(text, _fields_decoder)
+
+
+def key_text(raw: msgspec.Raw) -> str:
+    """Return a JSON string or number as a key. Raises `InvalidRequestError`."""
+    text = bytes(raw)
+    if text[:1] not in b'"-0123456789':
+        raise InvalidRequestError("invalid record: the key must be a string or a number")
+    return decoded(text, _string_decoder) if text.startswith(b'"') else text.decode()
+
+
+def value_text(raw: bytes | msgspec.Raw) -> str | None:
+    """Return the content of a JSON string, None for null, or the JSON text of anything else.
+
+    Text that spans several lines is compacted into one. Raises `InvalidRequestError`.
+    """
+    text = bytes(raw)
+    if text.startswith(b'"'):
+        return decoded(text, _string_decoder)
+    if text == b"null":
+        return None
+    try:
+        is_multiline = b"\n" in text or b"\r" in text
+        return (msgspec.json.format(text, indent=-1) if is_multiline else text).decode()
+    except UNREADABLE as error:
+        raise _unreadable(error, text) from error
+
+
+def line_too_long() -> InvalidRequestError:
+    """Return the error for a text that `read_lines` replaced with None."""
+    return InvalidRequestError(f"the line is longer than {LINE_BYTES_MAX} bytes")
+
+
+def _unreadable(error: BaseException, text: bytes) -> InvalidRequestError:
+    if text == UNCLOSED:
+        return InvalidRequestError(
+            "the array that starts on this line has no closing ]; records may be missing",
+            hint="check whether the file is truncated; reloading the complete file is safe",
+        )
+    reason = why_unreadable(error, text)
+    hint = ENCODING_HINT if reason.startswith("invalid UTF-8") else _HINT
+    return InvalidRequestError(f"invalid record: {reason}", hint=hint)
+
+
+def _record_in(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
+    unknown: set[str] = set()
+    try:
+        record: _RecordLine = _bare_decoder.decode(line)
+    except UNREADABLE:
+        record = decoded(line, _decoder)
+        unknown = fields_of(line).keys() - _PRINTED_ONLY - {*_RecordLine.__struct_fields__}
+    if record.key != _NULL:
+        key = key_text(record.key)
+    elif record.key_base64 is not None:
+        key_bytes = from_base64(record.key_base64, record.key_base64, "key")
+        key = key_bytes.decode("utf-8", "surrogateescape")
+    else:
+        raise InvalidRequestError("invalid record: missing field `key`", hint=_key_hint(line))
+    ignored.update(unknown)
+    return key, record
+
+
+def _key_hint(line: bytes) -> str:
+    names = list(fields_of(line))
+    spelled = {normalized(name): name for name in names}
+    if "key" in names:
+        return ""  # the key is null
+    if "key" in spelled and "value" in spelled:
+        return f"pass `{command('--key', spelled['key'], '--value', spelled['value'])}`"
+    return (
+        f"name the key's field with --key and optionally the value's with --value (found "
+        f"{shown_names(names)}), or pass `--format map` to store each field as a key"
+    )
+
+
+def _version(key: str, one: _VersionLine) -> bytes | None:
+    if one.deleted:
+        return None
+    if one.value == _NULL:
+        raise RefusedRecordError(key, "a sibling has no value and is not marked as deleted")
+    return _bytes_in(key, one)
+
+
+def _bytes_in(key: str, one: _Content) -> bytes:
+    value = value_text(one.value) or ""
+    if one.enc == "utf-8":
+        return value.encode()
+    if not bytes(one.value).startswith(b'"'):
+        raise RefusedRecordError(key, "the value is not valid base64")
+    return from_base64(key, value, "value")
+
+
+def from_base64(key: str, text: str, what: str) -> bytes:
+    """Decode the part of a record that `what` names. Raises `RefusedRecordError`."""
+    try:
+        return base64.b64decode(text, validate=True)
+    except ValueError as error:
+        raise RefusedRecordError(key, f"the {what} is not valid base64") from error
+
+
+def record_document(result: GetResult) -> dict[str, Any]:
+    """The line of a key that was found."""
+    siblings = [version.to_json() for version in result.siblings]
+    try:
+        key = {"key": result.key.decode()}
+    except UnicodeDecodeError:
+        key = {"key_base64": base64.b64encode(result.key).decode("ascii")}
+    if len(siblings) == 1:
+        return {**key, "value": siblings[0]["value"], "enc": siblings[0]["enc"]}
+    return {**key, "siblings": siblings}
+
+
+def read_lines(stream: IO[bytes]) -> Iterator[Text]:
+    """Yield each JSON text with its line number, or None in place of one that is too long."""
+    return json_texts(stream, bytes_max=LINE_BYTES_MAX, whole=True)

@@ -1,0 +1,248 @@
+"""Records on their way into a store, and what becomes of them."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, ClassVar
+
+from kvctl.errors import ClusterUnreachableError
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
+from kvctl.text.problem_summary import ProblemSummary
+from kvctl.transfer.entries import Entry, LoadedRecord, shown
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
+
+if TYPE_CHECKING:
+    from kvctl.client import Batch, Client, GetResult, Pending
+
+DOUBTS_MORE = 10
+"""So many writes in doubt, more than can be under way at once, end a load: the nodes are silent."""
+REFUSALS_NAMED_MAX = 20
+"""Maximum calls of `on_refusal`. Every failure is still counted in `Loader.problems`."""
+_DETAILS = re.compile(r"""(?<!\w)['"].*['"]|0x[0-9a-f]+|\d+""")
+"""The parts of a message that vary between failures with the same cause."""
+
+OnRefusal = Callable[[int, str, StoreError], None]
+"""Told the number of a line, its key if that is known, and why it was not stored."""
+
+
+class _StopReadingError(Exception):
+    """Unwinds a reader that is waiting for input when the load has to stop."""
+
+
+class Fate:
+    """The progress of one record, whose versions are stored in order until one fails."""
+
+    def __init__(self, versions: int) -> None:
+        self.versions = versions
+        self.stored = 0
+        self.failed = False
+
+
+class Loader:
+    """Submits records to a batch and counts what became of them."""
+
+    silent: ClassVar[tuple[type[StoreError], ...]] = (IndeterminateError,)
+    """Errors of which a long row means that the store is gone."""
+    silent_hint = "check `kvctl status` and `kvctl faults` for the cause"
+
+    def __init__(self, on_refusal: OnRefusal, *, in_flight: int, w: int | None = None) -> None:
+        self.in_flight = in_flight
+        """Requests under way at once."""
+        self.loaded = 0
+        """Records of which every version was acknowledged."""
+        self.refused = 0
+        self.indeterminate = 0
+        self.differing = 0
+        """Keys that the store has otherwise than they were sent, if that was looked at."""
+        self.unreachable: ClusterUnreachableError | None = None
+        """Why going on is of no use."""
+        self.problems = ProblemSummary()
+        self.hints: dict[str, None] = {}
+        """The distinct hints for `problems`, in order."""
+        self.seconds = 0.0
+        """How long it took to send the records."""
+        self._on_refusal = on_refusal
+        self._w = w
+        self._doubts = 0
+        """Writes in a row that ended with one of `silent`."""
+        self._named = 0
+        self._batch: Batch | None = None
+        """Set while records are being sent."""
+        self._is_interrupted = False
+        self._silences: set[str] = set()
+        """Messages about writes without an answer, each printed once."""
+
+    def load(
+        self, client: Client, entries: Iterable[Entry], on_entry: Callable[[int], None]
+    ) -> None:
+        """Store the records, and call `on_entry` with the size of each.
+
+        Raises `ClusterUnreachableError` if the nodes stop responding, or `IndeterminateError` if
+        records may have been stored by then. Raises `KeyboardInterrupt` after `interrupt`, and
+        `InvalidRequestError` if the input becomes unreadable. Either way, the counts are accurate.
+        """
+        began_s = time.monotonic()
+        taken, unreadable = 0, None
+        try:
+            with client.batch(self.in_flight, ordered=True) as batch, suppress(_StopReadingError):
+                self._batch = batch
+                try:
+                    for line, size, record in entries:
+                        if self._is_interrupted:
+                            break
+                        taken += 1
+                        if isinstance(record, LoadedRecord):
+                            self.submit(batch, line, record)
+                        else:
+                            self.refuse(line, getattr(record, "key", ""), record)
+                        on_entry(size)
+                        if self.unreachable is not None:
+                            break
+                except InvalidRequestError as error:
+                    unreadable = error  # raised once the writes in flight have finished
+        finally:
+            self._batch = None
+            self.seconds = time.monotonic() - began_s
+            # An exception abandons the writes in flight, so their outcome is unknown.
+            self.indeterminate = taken - self.loaded - self.refused
+        if self._is_interrupted:
+            raise KeyboardInterrupt
+        if self.unreachable is not None:
+            raise self._cut_short(self.unreachable)
+        if unreadable is not None:
+            raise unreadable
+        self.finish(client)
+
+    def interrupt(self) -> bool:
+        """Ask `load` to stop once the writes in flight have finished. Safe in a signal handler.
+
+        Return False if `load` is not sending records or has already been asked.
+        """
+        if self._batch is None or self._is_interrupted:
+            return False
+        self._is_interrupted = True
+        return True
+
+    def on_idle(self) -> None:
+        """Finish the queued writes. The reader calls this while it waits for input."""
+        if self._batch is not None:
+            self.flush(self._batch)
+        if self._is_interrupted or self.unreachable is not None:
+            raise _StopReadingError
+
+    def flush(self, batch: Batch) -> None:
+        """Send the writes that `batch` has queued."""
+        batch.wait()
+
+    def finish(self, client: Client) -> None:
+        """Called when all are sent and answered."""
+
+    def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
+        """Send its versions."""
+        key, versions = record
+        fate = Fate(len(versions))
+        on_done = partial(self.on_done, number, key, fate)
+        try:
+            if len(versions) > 1:  # the first supersedes what is there, so all have to be good
+                for value in versions:
+                    batch.check(key, value)
+                batch.check_siblings(versions)
+            for place, value in enumerate(versions):
+                if fate.failed:
+                    return  # while the others waited for room
+                joins = place > 0
+                if value is None:
+                    batch.delete(key, blind=joins, joins=joins, w=self._w, on_done=on_done)
+                else:
+                    batch.put(key, value, blind=joins, joins=joins, w=self._w, on_done=on_done)
+        except InvalidRequestError as error:  # over a limit: nothing was sent
+            fate.failed = True
+            self.refuse(number, key, error)
+
+    def on_done(self, number: int, key: str, fate: Fate, pending: Pending) -> None:
+        """A version has its answer, or none."""
+        error = pending.error
+        self._doubts = self._doubts + 1 if isinstance(error, self.silent) else 0
+        if self._doubts > self.in_flight + DOUBTS_MORE and self.unreachable is None:
+            self.unreachable = ClusterUnreachableError(
+                "the store has stopped acknowledging writes", hint=self.silent_hint
+            )
+        if error is None:
+            fate.stored += 1
+            self.loaded += fate.stored == fate.versions
+        elif not fate.failed:
+            fate.failed = True
+            if fate.stored and not isinstance(error, ClusterUnreachableError):
+                error = IndeterminateError(
+                    f"stored only {fate.stored} of the record's {fate.versions} siblings: "
+                    f"{error.message}",
+                    hint=_joined("load the record again to store all of its siblings", error.hint),
+                )
+            self.refuse(number, key, error)
+
+    def refuse(self, number: int, key: str, error: StoreError) -> None:
+        """Count and name a record that was not stored, or may not have been."""
+        if not isinstance(error, ClusterUnreachableError):
+            message = f"{error.message} (at key {shown(key)})" if key else error.message
+            is_new = self.problems.add(number, message, cause=_DETAILS.sub("", error.message))
+            if is_new and error.hint:
+                self.hints[error.hint] = None
+        if isinstance(error, IndeterminateError):
+            self.indeterminate += 1
+            if error.message in self._silences:
+                return
+            self._silences.add(error.message)
+        else:
+            self.refused += 1
+        if isinstance(error, ClusterUnreachableError):
+            self.unreachable = self.unreachable or error  # said once, at the end
+            return
+        if self._named < REFUSALS_NAMED_MAX:
+            self._named += 1
+            self._on_refusal(number, key, error)
+
+    def _cut_short(self, unreachable: ClusterUnreachableError) -> StoreError:
+        """The error at the end, when no node answered any more."""
+        if not self.indeterminate:
+            return unreachable
+        return IndeterminateError(
+            f"{unreachable.message.rstrip('.')}; "
+            f"{counted(self.indeterminate, 'record')} may or may not have been stored",
+            hint=_joined("repeat the load when the nodes are reachable", unreachable.hint),
+        )
+
+    def counts(self) -> dict[str, int]:
+        return {"loaded": self.loaded, "refused": self.refused, "indeterminate": self.indeterminate}
+
+    def summary(self) -> str:
+        """The same as a sentence."""
+        records = "1 record" if self.loaded == 1 else f"{self.loaded} records"
+        parts = [f"{records} loaded in {format_duration(max(self.seconds, 0.001))}"]
+        if self.refused:
+            parts.append(f"{self.refused} rejected")
+        if self.indeterminate:
+            parts.append(f"{self.indeterminate} may or may not have been stored (load them again)")
+        return ", ".join(parts)
+
+
+def _joined(hint: str, other: str) -> str:
+    """Append a second hint, which may be empty."""
+    return f"{hint}; {other}" if other else hint
+
+
+def delete_found(client: Client, found: Iterable[GetResult], *, w: int | None = None) -> int:
+    """Delete the versions that a scan found; of how many keys. Raises the first failure.
+
+    A scan asks all nodes. A delete by key asks a read quorum, which may not have them yet.
+    """
+    contexts = {one.key: one.context for one in found}
+    with client.batch() as batch:
+        deletes = [batch.delete(key, context=context, w=w) for key, context in contexts.items()]
+    for one in deletes:
+        one.answered()
+    return len(deletes)

@@ -1,0 +1,43 @@
+"""Settling a conflict from the dashboard, and undoing that, on a real node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from kvctl.cluster.manager import Cluster
+from kvctl.dashboard.tui.actions.requests import (
+    ChangedMeanwhileError,
+    settle_versions,
+    unsettle_versions,
+)
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(nodes=1) as running:
+        yield running
+
+
+@pytest.mark.parametrize("chosen", [b"green", None])
+def test_the_versions_of_a_settled_key_come_back_unless_it_was_written_since(
+    cluster: Cluster, chosen: bytes | None
+) -> None:
+    key = f"color{chosen!r}"
+    with cluster.client() as client:
+        for value in ("red", "blue"):
+            client.put(key, value, blind=True)
+        client.delete(key, blind=True)
+        shown = client.get(key).siblings
+        dots = [version.dot for version in shown]
+        settled = settle_versions(cluster, key, dots, lambda _: chosen)
+        assert client.get(key).value == chosen
+
+        unsettle_versions(cluster, key, settled)
+        again = client.get(key).siblings
+        assert {version.value for version in again} == {b"red", b"blue", None}
+
+        with pytest.raises(ChangedMeanwhileError, match="nothing was undone"):
+            unsettle_versions(cluster, key, settled)
+        assert client.get(key).siblings == again

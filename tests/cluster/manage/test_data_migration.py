@@ -1,0 +1,66 @@
+"""Real processes on what an earlier version wrote: it opens whole, or nothing is changed.
+
+`tests/unit/node/storage/test_earlier_formats.py` opens the stores of all earlier versions.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from kvctl.client import connect
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.state.lock import Caller
+from kvctl.errors import HomeError
+from kvctl_node.storage.formats import FORMAT_VERSION
+from tests.earlier.stores import expected, unpack
+
+
+@pytest.fixture
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """A home whose cluster the first version left, killed under a partition."""
+    path = unpack(4, tmp_path)
+    monkeypatch.setenv("KVCTL_HOME", str(path))
+    yield path
+    Cluster(name="shop", home=path).down(purge=True)
+
+
+def test_a_store_killed_under_a_partition_opens_whole(home: Path) -> None:
+    """Its machine went down since, so its nodes are rebuilt: that ends only after the healing."""
+    told: list[str] = []
+    cluster = Cluster(name="shop", home=home, caller=Caller(notify=told.append))
+    report = cluster.up()
+    # On a slow machine notes of its progress stand before the last.
+    assert told[-1] == (
+        f"upgraded the data on n1, n2, n3, n4 from storage format 4 to {FORMAT_VERSION}"
+    )
+    notes = list(told)
+    assert (report.config.quorum.r, report.config.quorum.w) == (1, 2)
+    assert [(fault.id, fault.kind) for fault in cluster.faults()] == [
+        ("f1", "link"),
+        ("f2", "partition"),
+    ]
+    cluster.heal()
+    cluster.wait("converged")
+    with connect("shop") as client:
+        found = {one.text: sorted(map(bytes.decode, one.values)) for one in client.scan()}
+        known = expected(home)
+        assert found == {key: values for key, values in known.items() if values}
+        assert not any(client.get(key, r=3).found for key, values in known.items() if not values)
+    assert cluster.up().announcements == ()
+    assert told == notes, "it is brought to the present format once"
+
+
+@pytest.mark.parametrize("command", [Cluster.up, Cluster.restart])
+def test_too_little_room_is_told_before_anything_changes(
+    home: Path, monkeypatch: pytest.MonkeyPatch, command: Callable[[Cluster], object]
+) -> None:
+    before = {path: path.read_bytes() for path in home.rglob("*") if path.is_file()}
+    usage = shutil.disk_usage(home)._replace(free=1_000_000)
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
+    with pytest.raises(HomeError, match=r"\d MB required, \d MB short"):
+        command(Cluster(name="shop", home=home))
+    assert {path: path.read_bytes() for path in home.rglob("*") if path.is_file()} == before

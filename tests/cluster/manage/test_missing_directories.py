@@ -1,0 +1,113 @@
+"""Directories removed or moved under running nodes: nothing is stored where nobody looks."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+import kvctl
+from kvctl.cluster.processes.discovery import end_processes
+from tests.cluster.manage.homes import Home
+
+Eventually = Callable[[Callable[[], object]], None]
+NOT_ACKNOWLEDGED = (
+    kvctl.IndeterminateError,
+    kvctl.ClusterUnreachableError,
+    kvctl.OverloadedError,  # it looked how much room it has, and there was no disk
+)
+
+
+@pytest.fixture
+def home(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Home]:
+    """Its cluster has one node, or as many as the test says."""
+    home = Home(tmp_path / "home", getattr(request, "param", 1))
+    try:
+        home.up()
+        yield home
+    finally:
+        end_processes([node.identity for node in home.processes()], grace_s=5)
+
+
+@pytest.mark.parametrize("home", [2], indirect=True)
+def test_up_in_the_place_of_a_removed_home_is_not_disturbed_by_its_nodes(home: Home) -> None:
+    before = home.processes()
+    os.kill(before[0].identity.pid, signal.SIGSTOP)  # the other one ends by itself, a little later
+    shutil.rmtree(home.path)
+    home.up()
+    with home.connect() as client:
+        client.put("k", "v")
+        assert client.get("k").value == b"v"
+    assert len(home.processes()) == 2
+    assert {node.identity for node in home.processes()}.isdisjoint(node.identity for node in before)
+
+
+def test_nodes_whose_home_was_removed_end_by_themselves(home: Home, eventually: Eventually) -> None:
+    shutil.rmtree(home.path)
+    eventually(lambda: home.processes() == [])
+    assert not home.path.exists()
+
+
+def test_a_write_into_a_removed_directory_is_not_acknowledged_and_its_node_starts_anew(
+    two_nodes: kvctl.Cluster, eventually: Eventually
+) -> None:
+    def states() -> list[str]:
+        return [node.state for node in two_nodes.status().nodes]
+
+    place = two_nodes.directory.node("n1")
+    with two_nodes.client() as client:
+        client.put("before", "v", via="n1")
+        shutil.rmtree(place)
+        with pytest.raises(NOT_ACKNOWLEDGED):
+            client.put("after", "v", via="n1", w=1, blind=True, timeout_s=1.0)
+        eventually(lambda: states() == ["dead", "up"])
+        assert "data directory is missing" in two_nodes.status().node("n1").reason
+        two_nodes.start("n1")
+        assert states() == ["up"] * 2
+        assert client.get("before", via="n1", r=1).value == b"v"
+
+    before = two_nodes.running_pids()
+    shutil.rmtree(place)
+    assert two_nodes.start("n1") == ("n1",), "at once, though it has not noticed yet"
+    assert two_nodes.running_pids()["n1"] != before["n1"]
+    assert (place / "data.sqlite").exists()
+
+
+def test_a_cluster_that_was_moved_while_it_ran_goes_on_in_its_new_place(
+    home: Home, tmp_path: Path
+) -> None:
+    with home.connect() as client:
+        client.put("k", "v")
+    moved = Home(tmp_path / "moved", home.nodes)
+    home.path.rename(moved.path)
+    try:
+        moved.up()
+        assert moved.states() == ["up"]
+        assert len(moved.processes()) == 1
+        assert home.processes() == []
+        with moved.connect() as client:
+            assert client.get("k").value == b"v"
+    finally:
+        moved.shop.down(purge=True)
+
+
+def test_a_new_cluster_in_the_place_of_one_that_was_moved_away_is_left_alone_by_it(
+    home: Home, tmp_path: Path
+) -> None:
+    moved = Home(tmp_path / "moved", home.nodes)
+    home.path.rename(moved.path)
+    try:
+        home.up()
+        with home.connect() as client:
+            client.put("k", "new")
+            moved.up()
+            moved.shop.down()
+            assert home.states() == ["up"]
+            assert (home.cluster / "nodes" / "n1" / "data.sqlite-wal").exists()
+            assert client.get("k").value == b"new"
+    finally:
+        moved.shop.down(purge=True)

@@ -1,0 +1,111 @@
+"""Servers join and leave, as real processes, while clients write and read."""
+
+from __future__ import annotations
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import kvctl
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.cluster.home import Home
+from kvctl.cluster.membership.change_request import joining, leaving
+from kvctl.cluster.membership.propose import declare_lost, start_new_servers
+from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.state.lock import Caller, hold_lock
+from kvctl.cluster.state.locked_state import HeldState, hold
+from kvctl_node.errors import UnavailableError
+from tests.cluster.fast_timing import quick
+
+
+def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
+    moved = threading.Event()
+
+    def write_and_read(cluster: kvctl.Cluster, worker: int) -> int:
+        """Every value that was acknowledged is read; how many."""
+        done = 0
+        with cluster.client() as client:
+            while not moved.wait(0.03) or not done:
+                key, value = f"{worker}-{done % 40}", f"{done}".encode()
+                client.put(key, value)
+                assert client.get(key).value == value
+                done += 1
+        return done
+
+    config = quick(UpOptions(nodes=3))
+    with kvctl.Cluster(config=config) as cluster, ThreadPoolExecutor(2) as workers:
+        counts = [workers.submit(write_and_read, cluster, worker) for worker in range(2)]
+        try:
+            assert cluster.add_node(capacity=3.0) == "n4"
+            shares = {node.id: node.share for node in cluster.status().nodes}
+            cluster.remove_node("n1")
+        finally:
+            moved.set()
+        assert all(count.result(timeout=30) for count in counts)
+        assert abs(shares["n4"] - 1 / 3) < 0.01
+        assert cluster.nodes == ("n2", "n3", "n4")
+        assert not list(cluster.directory.path.glob("*/n1*/")), "it has handed over all it had"
+
+        cluster.remove_node(lost=True)
+        assert len(cluster.running_pids()) == 3, "no name is nobody, not all"
+
+        cluster.kill("n3")
+        waiting = workers.submit(cluster.wait, "ready", timeout_s=60)
+        cluster.remove_node("n3", lost=True)
+        waiting.result()  # not for who left meanwhile
+
+        cluster.kill("n2")  # it had the casting vote, so n4 cannot decide
+        by_force = leaving(cluster.config, ["n2"], gives_up=True, by_force=True)
+        cluster.members.carry_out(by_force, timeout_s=30)
+        assert cluster.nodes == ("n4",)
+        assert cluster.client().get("0-0").found
+
+
+def test_the_disk_of_a_lost_node_is_kept_though_it_was_started_again() -> None:
+    with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
+        directory = cluster.directory
+        with hold(directory, Caller()) as held, NodeCommands(directory, held.config) as nodes:
+            declare_lost(held, nodes, ["n3"], timeout_s=30)  # and the command was killed
+        cluster.start("n3")
+        cluster.remove_node("n3")
+        assert (directory.path / "removed" / "n3.1").exists()
+
+
+def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() -> None:
+    with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
+        cluster.client().put("k", "v", w=3)
+        cluster.wipe("n1", "n2")
+        cluster.wait("converged")
+        with pytest.raises(UnavailableError, match="too many nodes have replaced disks"):
+            cluster.members.plan(leaving(cluster.config, ["n3"]))
+        assert cluster.members.changes().epoch == 1
+        cluster.remove_node("n3")
+        assert cluster.client().get("k").value == b"v"
+
+
+def test_the_doctor_takes_away_a_server_that_a_killed_command_had_started() -> None:
+    with kvctl.Cluster(config=quick(UpOptions(nodes=1))) as cluster:
+        with hold(cluster.directory, Caller()) as held:
+            start_new_servers(held, joining(cluster.config).joining, timeout_s=30)
+        found = [one for one in Home(cluster.home).doctor(fix=True) if one.fixed]
+        assert [(one.kind, one.subject) for one in found] == [("no_member", "n2")]
+        assert cluster.nodes == ("n1",)
+
+
+def test_up_tidies_up_after_commands_that_were_killed_amid_a_change() -> None:
+    with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
+        new = joining(cluster.config).joining
+        with hold_lock(cluster.directory.lock_path, wait_s=10):
+            held = HeldState(cluster.directory, cluster.config)
+            start_new_servers(held, new, timeout_s=30)
+        assert cluster.nodes == ("n1", "n2", "n3", "n4")
+        report = cluster.up()
+        assert cluster.nodes == ("n1", "n2", "n3")
+        assert report.announcements == (), "nothing about those who are gone"
+
+        members = cluster.members
+        members.begin(leaving(cluster.config, ["n1"]))
+        cluster.up()
+        cluster.wait("converged")
+        assert cluster.nodes == ("n2", "n3")

@@ -1,0 +1,77 @@
+"""Nodes that another version started, and that still run after an upgrade."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.cluster.home import Home
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.processes import spawn, version_skew
+from kvctl.cluster.processes.discovery import end_processes, find_deferred
+from kvctl.cluster.processes.version_skew import THIS, Release
+from kvctl.errors import ClusterUnreachableError
+from kvctl.paths import ClusterDirectory
+from kvctl_node import VERSION
+
+EARLIER = "0.2.9"
+
+
+def restart_with(
+    release: Release, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, *nodes: str
+) -> None:
+    """Restart nodes (default: all) as another version would."""
+    with monkeypatch.context() as earlier:
+        earlier.setattr(spawn, "THIS", release)
+        earlier.setattr(version_skew, "THIS", release)
+        cluster.restart(*nodes)
+
+
+def test_nodes_of_another_version_are_named_until_they_are_restarted(
+    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    restart_with(Release(EARLIER, THIS.protocol), two_nodes, monkeypatch, "n2")
+    assert [node.state for node in two_nodes.status().nodes] == ["up"] * 2
+    assert [node.reason for node in two_nodes.status().nodes] == [
+        "",
+        f"still running kvctl {EARLIER}; run `kvctl restart --all` to switch versions",
+    ]
+    (warning,) = two_nodes.up().warnings
+    assert warning.startswith(f"n2 still runs kvctl {EARLIER}; run `kvctl restart --all")
+    findings = {one.kind: one.fixable for one in Home(two_nodes.home).doctor()}
+    assert findings["other_version"] is False
+    two_nodes.restart("n2")
+    assert not any(node.reason for node in two_nodes.status().nodes)
+
+
+def test_the_first_write_replaces_what_an_earlier_version_left_waiting(
+    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It could not open the cluster any more, and so would never stop it."""
+    two_nodes.up(UpOptions(ttl_s=600))
+    [earlier] = find_deferred(two_nodes.directory.path)
+    monkeypatch.setattr(ClusterDirectory, "written_by", lambda _: EARLIER)
+    monkeypatch.setattr(ClusterDirectory, "is_of_earlier_layout", lambda _: True)
+    two_nodes.restart("n1")
+    [waiting] = find_deferred(two_nodes.directory.path)
+    end_processes([waiting])
+    assert waiting.pid != earlier.pid and waiting.nonce == earlier.nonce
+
+
+def test_beside_nodes_of_another_protocol_none_is_started_alone(
+    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    restart_with(Release(EARLIER, "1"), two_nodes, monkeypatch)
+    before = two_nodes.running_pids()
+    refused = f"still runs? kvctl {EARLIER}, whose protocol is incompatible with {VERSION}"
+    for change in (two_nodes.restart, two_nodes.wipe):
+        with pytest.raises(ClusterUnreachableError, match=refused):
+            change("n1")
+    with pytest.raises(ClusterUnreachableError, match=refused):
+        two_nodes.up()
+    monkeypatch.setattr(two_nodes, "wait", lambda *_, **__: pytest.fail("they cannot answer"))
+    with pytest.raises(ClusterUnreachableError, match=refused):
+        two_nodes.restart(rolling=True)
+    assert two_nodes.running_pids() == before
+    two_nodes.restart()
+    assert two_nodes.up().warnings == ()

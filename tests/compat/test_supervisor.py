@@ -1,0 +1,58 @@
+"""`Cluster().supervisor` still does what programs of earlier releases ask of it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock, call
+
+import pytest
+
+from kvctl._compat.supervisor import Supervisor
+from kvctl.cluster.manager import Cluster
+from kvctl.errors import ClusterNotFoundError
+from kvctl_node.errors import InvalidRequestError
+from tests.cli.stopped_cluster import make_cluster
+
+
+@pytest.mark.parametrize(
+    ("earlier", "now"),
+    [
+        (call.kill("shop", ["n1", "n2"], for_s=1.0), call.kill("n1", "n2", for_s=1.0)),
+        (call.kill("shop", nodes=["n1"]), call.kill("n1")),
+        (call.start("shop", timeout_s=7.0), call.start()),
+        (call.up("shop", timeout_s=7.0), call.up()),
+        (call.set_quorum("shop", r=1), call.set_quorum(r=1)),
+    ],
+)
+def test_the_name_of_the_cluster_comes_first_and_nodes_are_a_list(
+    earlier: Any, now: Any, tmp_path: Path
+) -> None:
+    cluster = Mock(Cluster, timeout_s=30.0)
+    method, given, options = earlier
+    getattr(Supervisor(tmp_path, {"shop": cluster}.__getitem__), method)(*given, **options)
+    assert cluster.mock_calls == [now]
+    assert cluster.timeout_s == options.get("timeout_s", 30.0)
+
+
+def test_a_home_without_a_name_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(InvalidRequestError, match="needs a name"):
+        Cluster(home=tmp_path)
+
+
+def test_a_new_cluster_that_was_not_started_says_so() -> None:
+    with pytest.raises(ClusterNotFoundError, match="not been started"):
+        Cluster(nodes=3).status()
+
+
+def test_a_changed_setting_is_told_with_what_it_was(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+    make_cluster()
+    supervisor = Cluster(name="shop").supervisor
+    wanted = {"timing.suspect_after_ms": "6000", "autoscale.high": "70"}
+    told = supervisor.set_at_start("shop", wanted)
+    assert ("timing.suspect_after_ms", 6000) in [(one.name, one.after) for one in told]
+    assert all(one.before != one.after for one in told)
+    assert supervisor.set_at_start("shop", wanted) == ()

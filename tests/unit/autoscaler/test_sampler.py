@@ -1,0 +1,90 @@
+"""What a look at the cluster tells the law of autoscaling."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from kvctl.autoscaler import sampler as module
+from kvctl.autoscaler.daemon import busiest_center
+from kvctl.autoscaler.policy import ServerLoad
+from kvctl.autoscaler.sampler import Sampler
+from kvctl.cluster.monitoring.models import ClusterStatus
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+from kvctl_node.protocol.admin_messages import ChangesAnswer
+from kvctl_node.protocol.status import NodeSnapshot, TrafficSnapshot, TransportSnapshot
+from tests.node_statuses import node_status
+from tests.unit.cluster.membership.test_progress import NAMES, answer
+
+
+@pytest.fixture(autouse=True)
+def processors(monkeypatch: pytest.MonkeyPatch) -> dict[str, float]:
+    """What the machine's processors do, in per cent."""
+    times = {"idle": 90.0, "nice": 0.0}
+    monkeypatch.setattr(module.psutil, "cpu_times_percent", lambda: SimpleNamespace(**times))
+    return times
+
+
+def status(requests: int, cpu_s: float, **of_n2: Any) -> ClusterStatus:
+    """Three nodes that did as much each; `of_n2` holds of n2."""
+    transport = TransportSnapshot(clients=TrafficSnapshot(messages_in=requests))
+    usual = {"hints": 0, "snapshot": NodeSnapshot(nonce="a", cpu_s=cpu_s, transport=transport)}
+    nodes = [node_status(name, **usual | (of_n2 if name == "n2" else {})) for name in NAMES]
+    return ClusterStatus(cluster="shop", quorum=QuorumConfig(), epoch=4, nodes=tuple(nodes))
+
+
+QUIET: dict[str, ChangesAnswer] = {name: answer(name) for name in NAMES}
+
+
+def test_counters_become_rates() -> None:
+    sampler = Sampler()
+    assert sampler.take(status(1000, 5.0), QUIET, (), 100.0).servers == ()
+    second = sampler.take(status(3000, 6.0), QUIET, ("n9", "n3"), 110.0)
+    assert {(one.ops_per_s, one.cpu) for one in second.servers} == {(200.0, 0.1)}
+    assert (second.removable, second.moving, second.obstacles) == ("n3", False, ())
+
+
+@pytest.mark.parametrize(
+    ("of_n2", "obstacle"),
+    [
+        ({"state": "paused", "snapshot": None}, "n2 is paused"),
+        ({"hints": 3}, "n2 has pending hints"),
+        ({"snapshot": NodeSnapshot(rebuilding="its disk was wiped")}, "n2 is rebuilding"),
+    ],
+)
+def test_what_speaks_against_a_change_is_named(of_n2: dict[str, Any], obstacle: str) -> None:
+    assert Sampler().take(status(0, 0.0, **of_n2), QUIET, (), 1.0).obstacles == (obstacle,)
+
+
+def test_a_busy_machine_and_silent_nodes_are_obstacles(processors: dict[str, float]) -> None:
+    processors["idle"] = 3.0
+    sample = Sampler().take(status(0, 0.0), {"n1": answer("n1")}, (), 1.0)
+    assert sample.obstacles == (
+        "at least half of the nodes are not responding",
+        "host CPU usage is too high (97%)",
+    )
+
+
+def test_a_machine_that_is_busy_with_low_priority_is_free(processors: dict[str, float]) -> None:
+    processors.update(idle=3.0, nice=90.0)
+    assert Sampler().take(status(0, 0.0), QUIET, (), 1.0).obstacles == ()
+
+
+def test_a_change_under_way_is_said_and_who_joins_is_no_server_yet() -> None:
+    few = {"n1": "a", "n2": "b"}
+    changes = {"n1": answer("n1", members=few, pending=True, uuid="a")}
+    sampler = Sampler()
+    sampler.take(status(0, 0.0), changes, (), 1.0)
+    sample = sampler.take(status(0, 0.0), changes, (), 6.0)
+    assert sample.moving
+    assert [one.name for one in sample.servers] == ["n1", "n2"]
+
+
+def test_a_server_is_added_where_most_is_to_do() -> None:
+    nodes = tuple(NodeSpec(f"n{at}", dc=center) for at, center in enumerate("aab", start=1))
+    config = ClusterConfig(nodes, QuorumConfig(3, 2, 2), replicas={"a": 2, "b": 1})
+    loads = [ServerLoad("n1", 1.0, 900), ServerLoad("n2", 1.0, 100), ServerLoad("n3", 1.0, 600)]
+    assert busiest_center(config, loads) == "b"
+    assert busiest_center(ClusterConfig(nodes=(NodeSpec("n1"),)), loads) == ""

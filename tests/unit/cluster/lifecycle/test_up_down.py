@@ -1,0 +1,60 @@
+"""A cluster that is made beside other commands, or cannot be made."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import AbstractContextManager
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.cluster.lifecycle.up_down import _opened
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.state.lock import hold_lock
+from kvctl.errors import ClusterNotFoundError, HomeError, PortTakenError
+from kvctl.paths import cluster_directory
+from kvctl_node.errors import ConfigError
+
+
+def test_a_cluster_that_was_purged_while_this_one_waited_is_made_anew(tmp_path: Path) -> None:
+    directory = cluster_directory("shop", tmp_path)
+    waited: list[Path] = []
+
+    def lock(path: Path) -> AbstractContextManager[None]:
+        waited.append(path)
+        if len(waited) == 1:
+            directory.remove()  # by `down --purge`, which held the lock
+            raise ClusterNotFoundError("there is no cluster 'shop'.")
+        return hold_lock(path, wait_s=10)
+
+    caller: Any = SimpleNamespace(lock=lock)
+    with _opened(directory, UpOptions(nodes=1), caller) as (held, is_new, _):
+        assert is_new and held.config.names == ("n1",)
+    assert len(waited) == 2 and directory.exists()
+
+
+def test_a_cluster_that_cannot_be_made_leaves_no_directory(tmp_path: Path) -> None:
+    shop = Cluster(name="shop", home=tmp_path)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        for options, error in (
+            (UpOptions(nodes=2, replicas=3), ConfigError),
+            (UpOptions(nodes=1, base_port=port), PortTakenError),
+        ):
+            with pytest.raises(error):
+                shop.up(options)
+            assert not shop.directory.path.exists()
+
+
+def test_a_cluster_is_not_made_anew_around_data_whose_configuration_is_gone(tmp_path: Path) -> None:
+    shop = Cluster(name="shop", home=tmp_path)
+    data = shop.directory.node("n1")
+    data.mkdir(parents=True)
+    (data / "data.sqlite").write_bytes(b"precious")
+    with pytest.raises(HomeError, match=r"cluster\.json is missing"):
+        shop.up(UpOptions(nodes=1))
+    assert (data / "data.sqlite").read_bytes() == b"precious"
+    assert not shop.directory.exists()

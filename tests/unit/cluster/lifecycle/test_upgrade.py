@@ -1,0 +1,91 @@
+"""What is done to a cluster of an earlier version before its nodes start; no process runs here."""
+
+from __future__ import annotations
+
+import sqlite3
+from pathlib import Path
+
+import pytest
+
+from kvctl.cluster.lifecycle import upgrade
+from kvctl.cluster.lifecycle.upgrade import upgrade_data, with_place
+from kvctl.cluster.state.lock import Caller
+from kvctl.cluster.state.locked_state import HeldState
+from kvctl.errors import CopiedClusterError, NodeStartError
+from kvctl.paths import ClusterDirectory
+from kvctl_node.storage.formats import FORMAT_VERSION
+from kvctl_node.storage.formats.conversion import format_of
+from kvctl_node.storage.metadata import checksum_of
+from tests.earlier.stores import unpack
+
+NODES = ("n1", "n2", "n3", "n4")
+
+
+@pytest.fixture
+def directory(tmp_path: Path) -> ClusterDirectory:
+    """A cluster of version 0.1.0. It was unpacked, so its files are younger than they should be."""
+    return ClusterDirectory(unpack(4, tmp_path) / "clusters" / "shop")
+
+
+def make_original(directory: ClusterDirectory) -> None:
+    """Have the nodes' databases note their disks as they are now: nobody copied them."""
+    for name in NODES:
+        home = directory.node(name)
+        noted = str((home / "disk.mark").stat().st_ctime_ns).encode()
+        with sqlite3.connect(home / "data.sqlite") as database:
+            row = (noted, checksum_of("disk_mark", noted))
+            database.execute(
+                "UPDATE metadata SET (value, checksum) = (?, ?) WHERE name = 'disk_mark'", row
+            )
+        database.close()
+
+
+def held(directory: ClusterDirectory, told: list[str]) -> HeldState:
+    return HeldState(directory, directory.load_copy(), Caller(notify=told.append))
+
+
+def test_who_waits_for_long_is_told_how_far_it_is(
+    directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make_original(directory)
+    monkeypatch.setattr(upgrade, "SILENT_S", 0.0)
+    told: list[str] = []
+    upgrade_data(held(directory, told), NODES)
+    *progress, last = told
+    shares = [int(line.split()[-1].removesuffix("%")) for line in progress]
+    assert progress[0].startswith(f"upgrading data to storage format {FORMAT_VERSION}: ")
+    assert shares == sorted(shares)
+    assert shares[0] < 10
+    assert shares[-1] > 50
+    assert last == f"upgraded the data on n1, n2, n3, n4 from storage format 4 to {FORMAT_VERSION}"
+    assert not list(directory.path.rglob("*-shm"))
+
+
+def test_a_whole_copy_is_told_from_a_cluster_in_its_place(directory: ClusterDirectory) -> None:
+    config = directory.load()
+    assert directory.is_copy(with_place(directory, config))
+    with pytest.raises(CopiedClusterError):
+        upgrade_data(held(directory, []), NODES)
+    make_original(directory)
+    assert not directory.is_copy(with_place(directory, config))
+
+
+def test_a_setting_that_is_changed_first_leaves_the_place_to_be_noted(
+    directory: ClusterDirectory,
+) -> None:
+    make_original(directory)
+    directory.save(directory.load())
+    assert not directory.load().made_at
+    upgrade_data(held(directory, []), NODES)
+    assert directory.load().made_at == str(directory.place())
+
+
+def test_a_damaged_node_is_named_with_the_way_out(directory: ClusterDirectory) -> None:
+    make_original(directory)
+    with sqlite3.connect(directory.node("n1") / "data.sqlite") as database:
+        database.execute("UPDATE log SET checksum = checksum + 1")
+    database.close()
+    with pytest.raises(NodeStartError, match="cannot upgrade the data on n1") as caught:
+        upgrade_data(held(directory, []), NODES)
+    assert "kvctl -c shop wipe n1" in caught.value.hint
+    assert format_of(directory.node("n1")) == 4

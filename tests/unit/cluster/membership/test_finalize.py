@@ -1,0 +1,89 @@
+"""The configuration follows the N and the capacities of the nodes, and can always be read."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.autoscaler.daemon import is_wanted
+from kvctl.cluster.config.diff import with_capacities
+from kvctl.cluster.config.up_options import UpOptions, new_config
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.membership.change_request import reweighing
+from kvctl.cluster.membership.finalize import _follow_capacities, _follow_quorum, discard_node
+from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
+from kvctl.cluster.state.locked_state import HeldState
+from kvctl.paths import cluster_directory
+from kvctl_node.config import AutoscaleConfig, QuorumConfig
+from kvctl_node.errors import ConfigError
+
+
+def held_in(home: Path, options: UpOptions) -> HeldState:
+    directory = cluster_directory("shop", home)
+    directory.path.mkdir(parents=True)
+    directory.write_format()
+    return HeldState(directory, directory.save(new_config("shop", options)[0]))
+
+
+def follow(held: HeldState, n: int, **replicas: int) -> None:
+    snapshot: Any = SimpleNamespace(ring_epoch=4, quorum=QuorumConfig(n, 2, 2), replicas=replicas)
+    _follow_quorum(held, {"n1": snapshot})
+
+
+def test_autoscaling_keeps_as_many_servers_as_n_has_grown_to(tmp_path: Path) -> None:
+    held = held_in(tmp_path, UpOptions(nodes=3, replicas=2))
+    held.save(replace(held.config, autoscale=AutoscaleConfig(enabled=True, min=2, max=2)))
+    follow(held, 3)
+    assert held.directory.load().autoscale == AutoscaleConfig(enabled=True, min=3, max=3)
+
+
+def test_a_name_that_is_free_again_is_no_longer_one_that_autoscaling_added(tmp_path: Path) -> None:
+    held = held_in(tmp_path, UpOptions(nodes=5))
+    write_state(held.directory, AutoscaleState(added=("n4", "n5")))
+    discard_node(held, "n4", is_empty=True)
+    assert read_state(held.directory).added == ("n5",)
+
+
+def test_autoscaling_goes_on_while_no_node_runs(tmp_path: Path) -> None:
+    held = held_in(tmp_path, UpOptions(nodes=3))
+    held.save(replace(held.config, autoscale=AutoscaleConfig(enabled=True)))
+    assert is_wanted(Cluster(name="shop", home=tmp_path))
+
+
+def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) -> None:
+    centers = {"a": 3, "b": 3, "c": 3}
+    held = held_in(tmp_path, UpOptions(dc=centers, dc_replicas={**centers, "c": 2}))
+    follow(held, 9, **centers)
+    assert held.directory.load().limits.clock_entries == 22
+
+
+@pytest.mark.parametrize(
+    ("epoch", "pending", "capacity", "is_back"),
+    [
+        pytest.param(5, False, 1.0, True, id="taken back"),
+        pytest.param(5, False, 0.3, False, id="through"),
+        pytest.param(8, False, 2.0, False, id="set again since"),
+        pytest.param(4, True, 1.0, False, id="under way"),
+        pytest.param(0, False, 1.0, False, id="a guess"),
+    ],
+)
+def test_a_capacity_stays_written_down_unless_its_change_was_taken_back(
+    tmp_path: Path, epoch: int, pending: bool, capacity: float, is_back: bool
+) -> None:
+    held = held_in(tmp_path, UpOptions(nodes=3))
+    wanted = reweighing(held.config, {"n1": 0.3})
+    held.save(with_capacities(held.config, wanted.capacities))
+    newest: Any = SimpleNamespace(epoch=epoch, pending=pending, capacities={"n1": capacity})
+    _follow_capacities(held, newest)
+    assert wanted.was_taken_back(held.directory.load(), {"n1": 1.0}) == is_back
+
+
+def test_a_configuration_that_would_be_refused_is_not_written(tmp_path: Path) -> None:
+    held = held_in(tmp_path, UpOptions(nodes=3))
+    with pytest.raises(ConfigError, match="N=3 exceeds the number of nodes"):
+        held.save(replace(held.config, nodes=held.config.nodes[:2]))
+    assert held.directory.load().names == ("n1", "n2", "n3")

@@ -1,0 +1,25 @@
+"""Asking nodes that are not there."""
+
+from __future__ import annotations
+
+import socket
+import time
+from pathlib import Path
+
+from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.paths import ClusterDirectory
+from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.protocol.admin_messages import CHANGES
+from kvctl_node.runtime.security import create_keys
+
+
+def test_who_does_not_listen_is_not_waited_for(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+    config = ClusterConfig(nodes=(NodeSpec("n1", client_port=port),))
+    directory = ClusterDirectory(tmp_path)
+    create_keys(directory.keys, ("n1",))
+    began_s = time.monotonic()
+    with NodeCommands(directory, config, timeout_s=600) as nodes:
+        assert nodes.told(CHANGES) == {}
+    assert time.monotonic() - began_s < 300, "it waited for a node that cannot answer"

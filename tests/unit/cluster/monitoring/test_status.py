@@ -1,0 +1,49 @@
+"""What `kvctl status` says of a node that is up and has troubles."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from kvctl.cluster.monitoring.status import _state_word
+from kvctl.cluster.processes.discovery import ProcessState
+from kvctl.cluster.state.registry import ClusterRun
+from kvctl.paths import ClusterDirectory
+from kvctl_node.protocol.status import NodeSnapshot
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "reason"),
+    [
+        (NodeSnapshot(), ""),
+        (
+            NodeSnapshot(state="read-only", accepts_writes=False),
+            "rejecting writes because its disk is full or it cannot flush",
+        ),
+        (
+            NodeSnapshot(state="corrupt", accepts_writes=False),
+            "some records are corrupt and cannot be served; "
+            "rejecting writes because its disk is full or it cannot flush",
+        ),
+        (
+            NodeSnapshot(state="corrupt", quarantine_kept="there are no other owners"),
+            "some records are corrupt and cannot be served; "
+            "the corrupt SSTables cannot be replaced yet: there are no other owners",
+        ),
+        (
+            NodeSnapshot(clock_correction_ms=86_400_000),
+            "clock is 86,400.0s behind the other nodes; using their time instead",
+        ),
+        (
+            NodeSnapshot(clock_correction_ms=-1500),
+            "clock is 1.5s ahead of the other nodes; using their time instead",
+        ),
+    ],
+)
+def test_a_node_in_trouble_is_up_and_says_what_is_wrong(
+    snapshot: NodeSnapshot, reason: str, tmp_path: Path
+) -> None:
+    directory = ClusterDirectory(tmp_path)
+    found = _state_word(directory, "n1", ClusterRun(), ProcessState.RUNNING, snapshot)
+    assert found == ("up", reason)

@@ -1,0 +1,339 @@
+"""What `wait` waits for and what `repair` follows, against nodes that answer as scripted."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import msgspec
+import pytest
+
+from kvctl.cluster import repair_sessions
+from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.monitoring.admin_connections import Snapshots
+from kvctl.cluster.monitoring.wait import hint_after, parse_condition
+from kvctl.cluster.repair_sessions import compare, pairs_across, repair, repair_center
+from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
+from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.admin_messages import AdminCommand
+
+NAMES = ("n1", "n2", "n3")
+Script = dict[str, dict[str, Any]]
+
+
+class ScriptedNodes:
+    """In the place of `NodeCommands`: each command's answers by node; who is left out is silent."""
+
+    def __init__(self, **answers: Any) -> None:
+        self.names: tuple[str, ...] = NAMES
+        self.centers: dict[str, str] = {}
+        self.answers = answers
+        self.asked: list[tuple[str, Mapping[str, Any]]] = []
+        self.connections = self
+
+    def ask(self, arguments: Mapping[str, Any], command: AdminCommand[Any, Any]) -> dict[str, Any]:
+        plain = msgspec.json.decode(msgspec.json.encode(arguments))
+        self.asked.append((command.name, plain))
+        said = self._said(command.name, arguments)
+        return {name: command.read_answer(one) for name, one in said.items()}
+
+    told = NodeCommands.told
+
+    def ask_one(self, node: str, command: AdminCommand[Any, Any], arguments: Any) -> Any:
+        return self.ask({node: arguments}, command)[node]
+
+    def _said(self, command: str, names: Iterable[str]) -> Script:
+        answers = self.answers[command]
+        if callable(answers):
+            answers = answers()
+        return {name: answers[name] for name in names if name in answers}
+
+    def ask_status(self, names: Iterable[str], *, timeout_s: float) -> Snapshots:
+        return msgspec.convert(self._said("status", names), Snapshots)
+
+    def silent(self, answers: Iterable[str]) -> tuple[str, ...]:
+        return tuple(name for name in self.names if name not in set(answers))
+
+
+def maps(**changed: Any) -> Script:
+    """All know the same map, which wants nothing more; `changed` holds of n2."""
+    same = {"epoch": 1, "phase": "stable", "pending": False, "uuid": "d", "members": {}}
+    return {name: {**same, **(changed if name == "n2" else {})} for name in NAMES}
+
+
+def missing(text: str, **answers: Any) -> str:
+    return parse_condition(text, NAMES)(ScriptedNodes(**answers))  # type: ignore[arg-type]
+
+
+def hints(**counts: int) -> Script:
+    """`n1=3`: n1 keeps three for n2; the others keep nothing."""
+    queues = {name: [{"target": "n2", "count": count}] for name, count in counts.items() if count}
+    return {name: {"queues": queues.get(name, []), "dropped": 0} for name in NAMES}
+
+
+def views(**different: dict[str, str]) -> Script:
+    """`n1={"n3": "down"}`: everybody sees everybody up, but n1 sees n3 down."""
+    return {
+        name: {member: {"state": different.get(name, {}).get(member, "up")} for member in NAMES}
+        for name in NAMES
+    }
+
+
+def roots(root: str | None = "aa", **different: str | None) -> Script:
+    """`n1="bb"`: all pairs have the root "aa", but n1 has "bb" for n2."""
+    return {
+        name: {
+            "roots": {
+                peer: different.get(name, root) if peer == "n2" or name == "n2" else root
+                for peer in NAMES
+                if peer != name
+            },
+            "rebuilding": "",
+        }
+        for name in NAMES
+    }
+
+
+def reachable(*cut: tuple[str, str]) -> Script:
+    return {
+        name: {"peers": {peer: {"reachable": (name, peer) not in cut} for peer in NAMES}}
+        for name in NAMES
+    }
+
+
+def without(script: Script, *silent: str) -> Script:
+    return {name: answer for name, answer in script.items() if name not in silent}
+
+
+@pytest.mark.parametrize(
+    ("status", "expected"),
+    [
+        (reachable(), ""),
+        (reachable(("n3", "n1")), "n3 cannot reach n1"),
+        (without(reachable(), "n2"), "n2 is not responding"),
+        (without(reachable(), "n2", "n3"), "n2, n3 are not responding"),
+    ],
+)
+def test_ready_means_that_each_sees_each(status: Script, expected: str) -> None:
+    assert missing("ready", status=status) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "answers", "expected"),
+    [
+        ("hints=0", hints(), ""),
+        ("hints = 0", hints(n1=3), "n1 has 3 hints for n2"),
+        ("hints=0", without(hints(), "n3"), "n3 is not responding"),
+    ],
+)
+def test_hints_are_counted_over_all_nodes(text: str, answers: Script, expected: str) -> None:
+    assert missing(text, hints=answers) == expected
+
+
+def cuts(*links: tuple[str, str], **more: Any) -> Script:
+    """Every node has a fault that cuts these links."""
+    fault = {"id": "f1", "kind": "link", "links": links, "drop": True} | more
+    return {name: {"faults": [fault] if links else []} for name in NAMES}
+
+
+@pytest.mark.parametrize(
+    ("faults", "status", "expected"),
+    [
+        (cuts(), reachable(), ""),
+        (cuts(("n1", "n2")), reachable(), "n1 has not detected that n2 is unreachable"),
+        (cuts(("n1", "n2")), reachable(("n1", "n2")), "n2 has not detected that n1 is unreachable"),
+        (cuts(("n1", "n2")), reachable(("n1", "n2"), ("n2", "n1")), ""),
+        (cuts(("n1", "n2"), drop=False, loss=1.0, messages="put"), reachable(), ""),
+        (
+            without(cuts(), "n3"),
+            without(reachable(("n1", "n3")), "n3"),
+            "n2 has not detected that n3 is unreachable",
+        ),
+        ({}, {}, "no nodes are responding"),
+    ],
+)
+def test_a_fault_is_noticed_when_nobody_counts_on_those_it_takes_away(
+    faults: Script, status: Script, expected: str
+) -> None:
+    assert missing("noticed", faults=faults, status=status) == expected
+
+
+@pytest.mark.parametrize(
+    ("answers", "expected"),
+    [
+        (views(n1={"n3": "down"}, n2={"n3": "down"}), ""),
+        (views(n1={"n3": "down"}, n2={"n3": "suspect"}), "n2 sees n3 as suspect"),
+        (without(views(n1={"n3": "down"}), "n2"), ""),
+        (without(views(), "n1", "n2"), "no other nodes are responding"),
+    ],
+)
+def test_seen_asks_every_other_node_that_lives_and_not_the_one_it_is_about(
+    answers: Script, expected: str
+) -> None:
+    assert missing("seen n3=down", gossip=answers) == expected
+
+
+def test_a_node_is_seen_left_though_the_cluster_lists_it_no_more() -> None:
+    left = {name: {"n9": views(n1={"n3": "left"})["n1"]["n3"]} for name in NAMES}
+    assert missing("seen n9=left", gossip=left) == ""
+    with pytest.raises(InvalidRequestError, match="unknown node 'n8'"):
+        missing("seen n8=left", gossip=left)
+
+
+@pytest.mark.parametrize(
+    ("text", "missing", "expected"),
+    [
+        ("seen n2=suspect", "n1 sees n2 as down", "n2 has already gone from suspect to down"),
+        ("seen n2=suspect", "n1 sees n2 as up", "increase --timeout"),
+        ("seen n2=up", "n1 sees n2 as down", "increase --timeout"),
+        ("converged", "n2 left the cluster without being stopped", "run `kvctl up`"),
+    ],
+)
+def test_more_time_is_no_advice_for_a_state_that_is_over(
+    text: str, missing: str, expected: str
+) -> None:
+    assert hint_after(text, missing).startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("changed", "expected"),
+    [
+        ({}, ""),
+        ({"changes": maps(pending=True)}, "a membership change is in progress"),
+        ({"changes": maps(removed=True)}, "n2 left the cluster without being stopped"),
+        ({"changes": maps(clean=False)}, "n2 may still hold data for other nodes"),
+        ({"hints": hints(n2=1)}, "n2 has 1 hint for n2"),
+        ({"gossip": views(n1={"n3": "suspect"})}, "n1 sees n3 as suspect but n2 sees it as up"),
+        ({"gossip": without(views(), "n1")}, "n1 is not responding"),
+        ({"merkle_roots": roots(n1="bb")}, "n1 and n2 are out of sync"),
+        ({"merkle_roots": roots(n1=None)}, "n1 is still building its Merkle tree"),
+        ({"merkle_roots": roots(None)}, "n1 is still building its Merkle tree"),
+        (
+            {"merkle_roots": {**roots(), "n3": {"roots": {}, "rebuilding": "a new disk"}}},
+            "n3 is rebuilding: a new disk",
+        ),
+    ],
+    ids=str,
+)
+def test_converged_wants_rest_no_hints_one_view_and_equal_roots(
+    changed: dict[str, Script], expected: str
+) -> None:
+    quiet = {"hints": hints(), "gossip": views(), "merkle_roots": roots(), "changes": maps()}
+    answers = {**quiet, **changed}
+    assert missing("converged", **answers) == expected
+
+
+@pytest.mark.parametrize("text", ["", "red", "hints", "hints=x", "seen", "seen n3", "seen n9=up"])
+def test_anything_else_is_nothing_to_wait_for(text: str) -> None:
+    with pytest.raises(InvalidRequestError) as refused:
+        parse_condition(text, NAMES)
+    assert refused.value.hint
+
+
+# ------------------------------------------------------------------ comparisons
+
+
+def row(a: str, b: str, session: int, state: str, **more: Any) -> dict[str, Any]:
+    return {
+        **dict.fromkeys(("partitions", "keys_differing", "bytes"), 1),
+        **{"a": a, "b": b, "session": session, "state": state, "level": "", "reason": ""},
+        "finished": state in ("equal", "repaired", "interrupted"),
+        **more,
+    }
+
+
+@pytest.fixture(autouse=True)
+def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(repair_sessions, "_PAUSE_S", 0)
+
+
+def test_a_repair_of_all_asks_for_each_pair_once_and_follows_it_to_its_end() -> None:
+    looks = iter(
+        [
+            {
+                "n1": {"pairs": [row("n1", "n2", 1, "comparing"), row("n1", "n3", 2, "equal")]},
+                "n2": {"pairs": [row("n2", "n3", 3, "repaired")]},
+            },
+            {"n1": {"pairs": [row("n1", "n2", 1, "repaired")]}},
+        ]
+    )
+    nodes = ScriptedNodes(
+        repair={"n1": {"sessions": {"n2": 1, "n3": 2}}, "n2": {"sessions": {"n3": 3}}},
+        repair_status=lambda: next(looks),
+    )
+    seen = list(repair(nodes, [], timeout_s=5))  # type: ignore[arg-type]
+    assert nodes.asked[0] == ("repair", {"n1": {"peers": ["n2", "n3"]}, "n2": {"peers": ["n3"]}})
+    assert [[one.state for one in look.values()] for look in seen] == [
+        ["comparing", "equal", "repaired"],
+        ["repaired", "equal", "repaired"],
+    ]
+    assert nodes.asked[2] == ("repair_status", {"n1": {"sessions": [1]}})
+
+
+def test_pairs_of_a_node_that_does_not_answer_are_interrupted_not_left_out() -> None:
+    nodes = ScriptedNodes(
+        repair={"n2": {"sessions": {"n3": 3}}},
+        repair_status={"n2": {"pairs": [row("n2", "n3", 3, "equal")]}},
+    )
+    *_, last = repair(nodes, [], timeout_s=5)  # type: ignore[arg-type]
+    assert {pair: one.state for pair, one in last.items()} == {
+        ("n1", "n2"): "interrupted",
+        ("n1", "n3"): "interrupted",
+        ("n2", "n3"): "equal",
+    }
+    with pytest.raises(ClusterUnreachableError):
+        list(repair(ScriptedNodes(repair={}), [], timeout_s=5))  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(
+    ("status", "reason"),
+    [({}, "n1 is not responding"), ({"n1": {"pairs": []}}, "n1 was restarted")],
+)
+def test_a_node_that_goes_away_in_the_middle_ends_its_comparison(
+    status: Script, reason: str
+) -> None:
+    nodes = ScriptedNodes(merkle={"n1": {"session": 7}}, repair_status=status)
+    *_, last = compare(nodes, "n1", "n2", 4, timeout_s=5)  # type: ignore[arg-type]
+    assert nodes.asked[0] == ("merkle", {"n1": {"peer": "n2", "partition": 4}})
+    assert [(one.state, one.reason) for one in last.values()] == [("interrupted", reason)]
+
+
+def test_a_comparison_that_takes_too_long_names_the_pair() -> None:
+    nodes = ScriptedNodes(
+        merkle={"n1": {"session": 7}},
+        repair_status={"n1": {"pairs": [row("n1", "n2", 7, "comparing")]}},
+    )
+    with pytest.raises(WaitTimeoutError, match="n1-n2"):
+        list(compare(nodes, "n1", "n2", None, timeout_s=0.01))  # type: ignore[arg-type]
+
+
+def test_pairs_that_share_nothing_are_left_out() -> None:
+    nodes = ScriptedNodes(
+        merkle={"n1": {"session": 7}},
+        repair_status={"n1": {"pairs": [row("n1", "n2", 7, "equal", partitions=0)]}},
+    )
+    *_, last = compare(nodes, "n1", "n2", None, timeout_s=5)  # type: ignore[arg-type]
+    assert last == {}
+
+
+ROWS = [("n1", "n2", "n4"), ("n2", "n3", "n5"), ("n1", "n3", "n4"), ("n2", "n1", "n5")]
+CENTERS = dict(zip(("n1", "n2", "n3", "n4", "n5"), "aaabb", strict=True))
+
+
+def test_few_pairs_bring_each_partition_to_a_data_center_once() -> None:
+    pairs = pairs_across(ROWS, CENTERS, "b")
+    told = [(near, far) for near, peers in pairs.items() for far in peers]
+    assert all(sum({one, other} <= set(row) for one, other in told) == 1 for row in ROWS)
+    assert len(told) == 2
+
+
+def test_a_data_center_is_repaired_across_the_links_first_and_then_within() -> None:
+    nodes = ScriptedNodes(
+        repair=lambda: {"n4": {"sessions": {}}, "n5": {"sessions": {}}},
+        repair_status={},
+    )
+    nodes.names, nodes.centers = tuple(CENTERS), CENTERS
+    list(repair_center(nodes, "b", ROWS, timeout_s=5))  # type: ignore[arg-type]
+    across, within = (asked for command, asked in nodes.asked if command == "repair")
+    assert {peer for one in across.values() for peer in one["peers"]} <= {"n1", "n2", "n3"}
+    assert within == {"n4": {"peers": ["n5"]}}

@@ -1,0 +1,173 @@
+"""A process is known by pid, start time and nonce together; a zombie is dead."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import psutil
+import pytest
+
+from kvctl.cluster.processes import discovery
+from kvctl.cluster.processes.discovery import (
+    ProcessIdentity,
+    ProcessState,
+    adopt,
+    end_processes,
+    find_nodes,
+    module_options,
+    send_signal,
+    start_time_s,
+    state_of,
+    wait_state,
+)
+
+Child = tuple[subprocess.Popen[bytes], ProcessIdentity]
+READS_STDIN = "import sys; print(flush=True); sys.stdin.read()"
+IGNORES_SIGTERM = (
+    "import signal, sys; signal.signal(signal.SIGTERM, signal.SIG_IGN);"
+    "print(flush=True); sys.stdin.read()"
+)
+
+
+def spawn(code: str, nonce: str = "feed") -> Child:
+    """Start a child and wait until its code runs, for which it prints a line."""
+    child = subprocess.Popen(
+        [sys.executable, "-S", "-c", code, "--nonce", nonce],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+    )
+    assert child.stdout is not None
+    child.stdout.readline()
+    return child, ProcessIdentity(child.pid, start_time_s(child.pid), nonce)
+
+
+@pytest.fixture
+def child() -> Iterator[Child]:
+    process, identity = spawn(READS_STDIN)
+    with process:
+        yield process, identity
+        process.kill()
+
+
+def test_a_process_is_running_paused_and_gone(child: Child) -> None:
+    process, identity = child
+    assert state_of(identity) is ProcessState.RUNNING
+    assert send_signal(identity, signal.SIGSTOP)
+    assert wait_state([identity], ProcessState.PAUSED, timeout_s=5) == []
+    assert send_signal(identity, signal.SIGCONT)
+    assert wait_state([identity], ProcessState.RUNNING, timeout_s=5) == []
+    assert end_processes([identity], grace_s=5) == []
+    assert state_of(identity) is ProcessState.GONE
+    assert process.wait(60) == -signal.SIGTERM
+
+
+@pytest.mark.parametrize("seems_to_run", [False, True])
+@pytest.mark.parametrize(
+    ("threads", "expected"), [(1, ProcessState.GONE), (2, ProcessState.RUNNING)]
+)
+def test_a_zombie_is_gone_when_its_last_thread_is(
+    child: Child,
+    monkeypatch: pytest.MonkeyPatch,
+    seems_to_run: bool,
+    threads: int,
+    expected: ProcessState,
+) -> None:
+    process, identity = child
+    process.kill()
+    os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # ended, and not reaped
+    if seems_to_run:  # it became one between two looks
+        monkeypatch.setattr(psutil.Process, "status", lambda process: psutil.STATUS_RUNNING)
+    monkeypatch.setattr(psutil.Process, "num_threads", lambda process: threads)
+    assert state_of(identity) is expected
+
+
+@pytest.mark.parametrize(
+    "stranger",
+    [
+        lambda one: one._replace(nonce="beef"),
+        pytest.param(
+            lambda one: one._replace(started_s=one.started_s - 1000),
+            marks=pytest.mark.skipif(not discovery._START_IS_EXACT, reason="no /proc here"),
+        ),
+        lambda one: one._replace(pid=os.getpid()),
+    ],
+)
+def test_a_stranger_with_the_same_pid_is_never_signalled(
+    child: Child, stranger: Callable[[ProcessIdentity], ProcessIdentity]
+) -> None:
+    process, identity = child
+    other = stranger(identity)
+    assert state_of(other) is ProcessState.GONE
+    assert not send_signal(other, signal.SIGKILL)
+    assert process.poll() is None
+
+
+@pytest.mark.parametrize("refusal", [None, psutil.AccessDenied(), OSError(0, ""), SystemError()])
+def test_a_process_whose_command_line_is_refused_for_a_moment_still_runs(
+    child: Child, refusal: Exception | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def as_macos_does(process: psutil.Process) -> list[str]:
+        if refusal is None:
+            return []  # as in the middle of its exec
+        raise refusal
+
+    _, identity = child
+    monkeypatch.setattr(psutil.Process, "cmdline", as_macos_does)
+    assert state_of(identity) is ProcessState.RUNNING
+    assert find_nodes() == []
+
+
+@pytest.mark.parametrize(
+    ("nonce", "expected"), [("feed", ProcessState.RUNNING), ("beef", ProcessState.GONE)]
+)
+def test_a_process_stays_the_same_when_the_clock_was_set_and_its_start_seems_to_move(
+    child: Child, nonce: str, expected: ProcessState, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, identity = child
+    monkeypatch.setattr(discovery, "_START_IS_EXACT", False)
+    monkeypatch.setattr(discovery, "start_time_s", lambda pid: identity.started_s + 3600)
+    assert state_of(identity._replace(nonce=nonce)) is expected
+
+
+def test_a_process_that_ignores_sigterm_is_killed_after_the_grace_and_reported() -> None:
+    process, identity = spawn(IGNORES_SIGTERM)
+    with process:
+        assert end_processes([identity], grace_s=0.05) == [identity]
+        assert process.wait(60) == -signal.SIGKILL
+
+
+def test_a_paused_process_ends_on_sigterm_without_being_killed(child: Child) -> None:
+    _, identity = child
+    send_signal(identity, signal.SIGSTOP)
+    assert wait_state([identity], ProcessState.PAUSED, timeout_s=5) == []
+    assert end_processes([identity], grace_s=5) == []
+
+
+def test_an_adopted_child_leaves_no_zombie() -> None:
+    process, identity = spawn(READS_STDIN)
+    adopt(process)
+    with process:
+        process.kill()
+        assert wait_state([identity], ProcessState.GONE, timeout_s=5) == []
+        assert not Path(f"/proc/{process.pid}").exists()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        (["python", "-P", "-m", "kvctl_node", "--name", "n1"], {"--name": "n1"}),
+        (["python", "-m", "kvctl_node.other", "--name", "n1"], {}),
+        (["grep", "kvctl_node", "--name"], {}),
+        (["python", "-m"], {}),
+        ([], {}),
+    ],
+)
+def test_only_the_module_itself_is_taken_for_a_node(
+    arguments: list[str], expected: dict[str, str]
+) -> None:
+    assert module_options(arguments, "kvctl_node") == expected

@@ -1,0 +1,39 @@
+"""Which version a running node has, by its command line."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from kvctl.cluster.processes.discovery import ProcessIdentity
+from kvctl.cluster.processes.version_skew import THIS, Release, other_releases, still_run
+
+FIRST = ("--directory", "/d", "--name", "n1")
+
+
+@pytest.mark.parametrize(
+    ("options", "found"),
+    [
+        (FIRST, {"n1": Release("0.1.0", "4")}),
+        ((*FIRST, "--cluster-id", "c"), {"n1": Release("0.2.0", "5")}),
+        ((*FIRST, "--cluster-id", "c", *Release("9.0.0", "9").arguments), {"n1": ("9.0.0", "9")}),
+        ((*FIRST, "--cluster-id", "c", *THIS.arguments), {}),
+    ],
+)
+def test_a_command_line_tells_the_version(
+    options: tuple[str, ...], found: dict[str, Release]
+) -> None:
+    command = [sys.executable, "-c", "print(flush=True), input()", "-m", "kvctl_node", *options]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        process.stdout.readline()
+        assert other_releases({"n1": ProcessIdentity(process.pid, 0.0, "")}) == found
+        process.communicate(b"\n")
+
+
+def test_several_nodes_are_named_in_one_sentence() -> None:
+    old = Release("0.1.0", "4")
+    assert still_run({"n1": old}) == "n1 still runs kvctl 0.1.0"
+    assert still_run({"n1": old, "n2": old}) == "n1,n2 still run kvctl 0.1.0"

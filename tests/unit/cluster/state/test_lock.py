@@ -1,0 +1,133 @@
+"""One command at a time changes a cluster, and the one that waits is told for whom."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from pathlib import Path
+
+import psutil
+import pytest
+
+from kvctl.cluster.state.lock import hold_lock, is_held, read_holder
+from kvctl.cluster.state.registry import Registry
+from kvctl.errors import ClusterNotFoundError, HomeError, LockedError, exit_code_of
+from kvctl_node.errors import DataDirectoryError
+from kvctl_node.storage.disk.directory_lock import lock_directory
+
+
+def test_a_second_command_is_told_who_holds_the_lock(tmp_path: Path) -> None:
+    path = tmp_path / "lock"
+    told: list[str] = []
+    with hold_lock(path, wait_s=0, command="kvctl repair"):
+        assert is_held(path)
+        with (
+            pytest.raises(LockedError, match=f"process {os.getpid()} \\(kvctl repair\\)") as caught,
+            hold_lock(path, wait_s=0.05, notify=told.append),
+        ):
+            raise AssertionError("two commands held the lock")
+    assert exit_code_of(caught.value) == 124
+    assert len(told) == 1
+    assert "kvctl repair" in told[0]
+
+
+def test_the_lock_is_free_again_after_an_error_and_names_nobody(tmp_path: Path) -> None:
+    path = tmp_path / "lock"
+    with pytest.raises(KeyError), hold_lock(path, wait_s=0):
+        raise KeyError
+    assert not is_held(path)
+    assert read_holder(path) is None
+    with hold_lock(path, wait_s=0):
+        pass
+
+
+@pytest.mark.parametrize("is_purged", [False, True])
+def test_who_waits_gets_the_lock_or_hears_that_the_cluster_is_gone(
+    tmp_path: Path, is_purged: bool
+) -> None:
+    directory = tmp_path / "shop"
+    directory.mkdir()
+    path, order, waiting = directory / "lock", ["first"], threading.Event()
+
+    def second() -> None:
+        try:
+            with hold_lock(path, wait_s=10, notify=lambda sentence: waiting.set()):
+                order.append("second")
+        except ClusterNotFoundError:
+            order.append("gone")
+
+    with hold_lock(path, wait_s=0):
+        thread = threading.Thread(target=second)
+        thread.start()
+        assert waiting.wait(10)
+        assert order == ["first"]
+        if is_purged:
+            path.unlink()
+            directory.rmdir()
+    thread.join(10)
+    assert order == ["first", "gone" if is_purged else "second"]
+
+
+def test_a_lock_on_a_file_that_was_just_deleted_is_taken_anew(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = tmp_path / "lock"
+    flock = fcntl.flock
+    deletions = iter([path.unlink])
+
+    def purge_comes_first(descriptor: int, operation: int) -> None:
+        for delete in deletions:  # once: between our open and our flock
+            delete()
+        flock(descriptor, operation)
+
+    monkeypatch.setattr(fcntl, "flock", purge_comes_first)
+    with hold_lock(path, wait_s=0):
+        assert path.exists(), "the lock held is one that others can see"
+        assert is_held(path)
+
+
+def test_the_kernel_releases_the_lock_of_a_command_that_was_killed(tmp_path: Path) -> None:
+    path = tmp_path / "lock"
+    code = (
+        "import sys, os, signal, pathlib\n"
+        "from kvctl.cluster.state.lock import hold_lock\n"
+        "with hold_lock(pathlib.Path(sys.argv[1]), wait_s=0, command='kvctl up'):\n"
+        "    os.kill(os.getpid(), signal.SIGKILL)\n"
+    )
+    subprocess.run([sys.executable, "-c", code, str(path)], check=False, timeout=20)
+    assert not is_held(path)
+    holder = read_holder(path)
+    assert holder is not None
+    assert holder.command == "kvctl up"
+
+
+@pytest.mark.parametrize(
+    ("use", "error"),
+    [
+        (lambda path: hold_lock(path, wait_s=1).__enter__(), HomeError),
+        (is_held, HomeError),
+        (lambda path: Registry(path.parent).update("shop", lambda run: run), HomeError),
+        (lambda path: lock_directory(path.parent), DataDirectoryError),
+    ],
+    ids=["a command", "a look", "the registry", "a node"],
+)
+def test_a_file_system_without_locks_is_named_and_nobody_is_blamed(
+    use: Callable[[Path], object],
+    error: type[Exception],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def as_on_some_nfs(descriptor: int, operation: int) -> None:
+        raise OSError(errno.ENOLCK, os.strerror(errno.ENOLCK))
+
+    path = tmp_path / "lock"
+    path.write_bytes(b"")
+    monkeypatch.setattr(fcntl, "flock", as_on_some_nfs)
+    with pytest.raises(error, match=r"cannot lock .*: No locks available"):
+        use(path)
+    assert not [one for one in psutil.Process().open_files() if one.path == str(path)]

@@ -1,0 +1,108 @@
+"""The registry keeps what is told to it, as JSON, and never hangs on a damaged file."""
+
+from __future__ import annotations
+
+import sqlite3
+import stat
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from kvctl.cluster.state.registry import (
+    ClusterRun,
+    DeferredAction,
+    NodeRun,
+    Registry,
+    RegistryError,
+)
+from kvctl.errors import exit_code_of
+
+RUN = ClusterRun(
+    cluster_id="c" * 32,
+    ephemeral=True,
+    expiry=DeferredAction("a", "down", 5),
+    nodes={"n1": NodeRun(wanted="running", pid=7, started_s=1.5, nonce="n", generation=3)},
+)
+
+
+def test_an_update_needs_no_room_on_the_disk_that_the_one_before_did_not_have(
+    tmp_path: Path,
+) -> None:
+    registry = Registry(tmp_path)
+
+    def files() -> dict[str, tuple[int, int]]:
+        return {path.name: (path.stat().st_ino, path.stat().st_size) for path in tmp_path.iterdir()}
+
+    registry.update("shop", lambda _: RUN)
+    registry.update("shop", lambda _: RUN)
+    before = files()
+    assert any(name.endswith("-journal") and size for name, (_, size) in before.items())
+    registry.update("shop", lambda run: run.with_nodes({"n1": NodeRun(wanted="stopped")}))
+    assert files() == before
+
+
+def test_a_cluster_that_nobody_noted_or_that_was_forgotten_is_blank(tmp_path: Path) -> None:
+    registry = Registry(tmp_path)
+    assert registry.read("shop") == ClusterRun()
+    assert not registry.path.exists()
+    registry.update("shop", lambda _: RUN)
+    assert Registry(tmp_path).read_all() == {"shop": RUN}
+    registry.forget("shop")
+    registry.forget("shop")
+    assert registry.read_all() == {}
+
+
+def test_its_user_alone_can_read_it_and_finds_plain_json(tmp_path: Path) -> None:
+    registry = Registry(tmp_path)
+    registry.update("shop", lambda _: RUN)
+    assert stat.S_IMODE(registry.path.stat().st_mode) == 0o600
+    with sqlite3.connect(registry.path) as connection:
+        [(key, value)] = connection.execute("SELECT key, value FROM run_state").fetchall()
+    connection.close()
+    assert key == "shop"
+    assert msgspec.json.decode(value)["nodes"]["n1"]["pid"] == 7
+
+
+@pytest.mark.parametrize("content", [b"no database at all, but longer than a header" * 9, b"{}"])
+def test_a_damaged_registry_is_an_error_with_a_way_out(tmp_path: Path, content: bytes) -> None:
+    registry = Registry(tmp_path)
+    registry.path.write_bytes(content)
+    with pytest.raises(RegistryError) as caught:
+        registry.read("shop")
+    assert "doctor --fix" in caught.value.hint
+    registry.set_aside()
+    assert registry.read("shop") == ClusterRun()
+
+
+def test_updates_from_several_threads_are_all_kept(tmp_path: Path) -> None:
+    def add(number: int) -> None:
+        Registry(tmp_path).update(
+            "shop", lambda run: run.with_nodes({f"n{number}": NodeRun(pid=number)})
+        )
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(add, range(12)))
+    assert len(Registry(tmp_path).read("shop").nodes) == 12
+
+
+def test_a_registry_that_cannot_be_locked_is_an_unusable_home(tmp_path: Path) -> None:
+    Registry(tmp_path).update("shop", lambda _: RUN)
+    lock = tmp_path / "registry.lock"
+    lock.unlink()
+    lock.mkdir()  # refused to root, too, as on a read-only file system
+    with pytest.raises(RegistryError, match="cannot open lock file") as caught:
+        Registry(tmp_path).read("shop")
+    assert exit_code_of(caught.value) == 5
+
+
+def test_what_another_version_wrote_is_told_without_the_names_of_its_fields(tmp_path: Path) -> None:
+    registry = Registry(tmp_path)
+    registry.update("shop", lambda _: RUN)
+    with sqlite3.connect(registry.path) as database:
+        database.execute("""UPDATE run_state SET value = '{"faults": {"f1": 7}}'""")
+    database.close()
+    with pytest.raises(RegistryError, match="a kvctl release other than") as caught:
+        registry.read("shop")
+    assert "faults" not in caught.value.message

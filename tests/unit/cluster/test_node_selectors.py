@@ -1,0 +1,135 @@
+"""Which nodes are meant: by a list of names, and by a fault that lasts while servers join.
+
+No node runs here: each finds its faults in its directory when it starts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from kvctl.cluster.faults.injection import FaultOptions, Network
+from kvctl.cluster.membership.change_request import leaving
+from kvctl.cluster.state.locked_state import HeldState
+from kvctl.paths import ClusterDirectory, cluster_directory
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+from kvctl_node.config.node_directory import FAULTS_FILE
+from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.link_fault import decode_faults
+
+Links = set[tuple[str, str]]
+CONFIG = ClusterConfig(
+    nodes=(NodeSpec("n1", dc="a"), NodeSpec("n2", dc="b"), NodeSpec("n3", dc="c")),
+    quorum=QuorumConfig(3, 2, 2),
+    replicas={"a": 1, "b": 1, "c": 1},
+    cluster_id="1" * 32,
+    name="shop",
+)
+LATER = "n4"
+
+
+@pytest.fixture
+def directory(tmp_path: Path) -> ClusterDirectory:
+    directory = cluster_directory("shop", tmp_path)
+    directory.path.mkdir(parents=True, mode=0o700)
+    directory.write_format()
+    directory.save(CONFIG)
+    return directory
+
+
+@pytest.fixture
+def network(directory: ClusterDirectory) -> Network:
+    return Network(directory)
+
+
+def join(directory: ClusterDirectory, network: Network) -> None:
+    """A server is added to data center b."""
+    nodes = (*CONFIG.nodes, NodeSpec(LATER, dc="b"))
+    directory.save(msgspec.structs.replace(CONFIG, nodes=nodes))
+    network.cover([LATER])
+
+
+def links_at(directory: ClusterDirectory, node: str) -> Links:
+    """The links that a node would find cut or slow when it starts."""
+    path = directory.node(node) / FAULTS_FILE
+    faults = decode_faults(path.read_bytes()) if path.exists() else ()
+    assert len({one.id for one in faults}) == len(faults)
+    return {link for one in faults for link in one.links}
+
+
+def both_ways(one: str, other: str) -> Links:
+    return {(one, other), (other, one)}
+
+
+@pytest.mark.parametrize(
+    ("begin", "covered"),
+    [
+        (
+            lambda network: network.partition([["@a"], ["@b"]]),
+            {
+                "n1": both_ways("n1", "n2") | both_ways("n1", LATER),
+                LATER: both_ways("n1", LATER),
+            },
+        ),
+        (
+            lambda network: network.isolate(["@b"]),
+            {LATER: both_ways("n1", LATER) | both_ways("n3", LATER)},
+        ),
+        (
+            lambda network: network.link(["@a>@b"], FaultOptions(delay_ms=80)),
+            {"n1": {("n1", "n2"), ("n1", LATER)}},
+        ),
+        (lambda network: network.partition([["n1"], ["n2"]]), {LATER: set()}),
+        (lambda network: (network.isolate(["@b"]), network.heal()), {LATER: set()}),
+    ],
+    ids=["partition", "isolated center", "slow link", "named servers only", "healed"],
+)
+def test_a_fault_of_a_data_center_covers_who_joins_it_later(
+    directory: ClusterDirectory,
+    network: Network,
+    begin: Callable[[Network], object],
+    covered: dict[str, Links],
+) -> None:
+    begin(network)
+    join(directory, network)
+    assert {node: links_at(directory, node) for node in covered} == covered
+    for fault in network.faults():
+        assert set(fault.links) >= covered.get("n1", set())
+
+
+def test_a_fault_whose_one_side_has_left_holds_nobody_up(
+    directory: ClusterDirectory, network: Network
+) -> None:
+    network.partition([["@c"], ["@b"]])
+    left = tuple(one for one in CONFIG.nodes if one.dc != "c")
+    smaller = {"quorum": QuorumConfig(2, 2, 2), "replicas": {"a": 1, "b": 1}}
+    directory.save(msgspec.structs.replace(CONFIG, nodes=left, **smaller))
+    network.cover(["n2"])
+    assert links_at(directory, "n2") == both_ways("n3", "n2")
+
+
+# ------------------------------------------------------------------ lists of nodes
+
+
+@pytest.mark.parametrize("groups", [("n1", "n2,n3"), ("n1", ["n2", "n3"]), (["n1"], ["n2, n3"])])
+def test_python_takes_groups_of_nodes_as_lists_or_in_the_words_of_the_command_line(
+    network: Network, groups: tuple[str | list[str], ...]
+) -> None:
+    links = network.partition(groups).fault.links
+    assert set(links) == both_ways("n1", "n2") | both_ways("n1", "n3")
+
+
+def test_wherever_nodes_are_named_commas_part_them(
+    directory: ClusterDirectory, network: Network
+) -> None:
+    assert network.isolate(["n1,n2"]).fault.links == network.isolate(["n1", "n2"]).fault.links
+    slow = network.link(["n1>n2,n3>n1"], FaultOptions(delay_ms=5))
+    assert slow.fault.links == (("n1", "n2"), ("n3", "n1"))
+    held = HeldState(directory, CONFIG)
+    assert (held.chosen(["n1,n2"]), held.chosen([])) == (("n1", "n2"), CONFIG.names)
+    assert leaving(CONFIG, ["n2,n3"]).leaving == ("n2", "n3")
+    with pytest.raises(InvalidRequestError, match="empty name"):
+        network.partition(["n1,", "n2"])

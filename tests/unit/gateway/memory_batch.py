@@ -1,0 +1,133 @@
+"""A gateway over a dictionary: requests are answered when the test says so, in any order."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any, cast
+
+from kvctl.client.batch import Batch
+from kvctl.client.request import Page
+from kvctl.client.results import GetResult
+from kvctl.gateway.context import Store
+from kvctl.gateway.dispatch import COMMANDS, dispatch
+from kvctl.gateway.session import Session
+from kvctl_node.causality.siblings import EMPTY_OBJECT, StoredObject, encode_object
+from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.ownership.ring.key_hash import partition_of
+from tests.cli.fake_client import CLUSTER_ID, stored
+
+CONFIG = ClusterConfig(
+    name="shop", cluster_id=CLUSTER_ID, nodes=tuple(NodeSpec(f"n{i}") for i in (1, 2, 3))
+)
+OnDone = Callable[[Any], None]
+IN_FLIGHT = 3
+
+
+class MemoryBatch:
+    """Requests are under way until `settle`; few at a time, so that others have to wait."""
+
+    def __init__(self) -> None:
+        self.objects: dict[bytes, StoredObject] = {}
+        self.failures: dict[bytes, StoreError] = {}
+        self.under_way: list[tuple[str, bytes, bytes | None, OnDone]] = []
+        self.puts = 0
+        self.gets = 0
+        self.contexts: list[str | None] = []
+        self.timeouts: list[float | None] = []
+
+    @property
+    def room(self) -> int:
+        return IN_FLIGHT - len(self.under_way)
+
+    def check(self, key: bytes, value: bytes | None, *, context: str | None = None) -> None:
+        if not key:
+            raise InvalidRequestError("a key cannot be empty.")
+
+    def get(self, key: bytes, *, timeout_s: float | None, on_done: OnDone, **_: object) -> None:
+        self.timeouts.append(timeout_s)
+        self.under_way.append(("get", key, None, on_done))
+        assert self.room >= 0
+
+    def put(
+        self,
+        key: bytes,
+        value: bytes | None,
+        *,
+        context: str | None,
+        timeout_s: float | None,
+        on_done: OnDone,
+        **_: object,
+    ) -> None:
+        self.contexts.append(context)
+        self.timeouts.append(timeout_s)
+        self.under_way.append(("put", key, value, on_done))
+        assert self.room >= 0
+
+    def delete(self, key: bytes, **options: Any) -> None:
+        self.put(key, None, **options)
+
+    def scan(self, place: tuple[int, bytes], prefix: bytes, *, limit: int, on_done: OnDone) -> None:
+        found = sorted(
+            (partition_of(key, CONFIG.partitions), key)
+            for key, content in self.objects.items()
+            if key.startswith(prefix) and content.siblings[0].value is not None
+        )
+        ahead = [one for one in found if one > place]
+        page = ahead[:limit]
+        following = page[-1] if len(ahead) > limit else None
+        answer = Page([(key, b"") for _, key in page], following)
+        on_done(SimpleNamespace(result=lambda: answer))
+
+    def settle(self, index: int = 0) -> None:
+        """Carry out and answer one of the requests under way."""
+        kind, key, value, on_done = self.under_way.pop(index % len(self.under_way))
+        error = self.failures.get(key)
+        if kind == "put":
+            self.puts += 1
+            if error is None:
+                self.objects[key] = stored(value)
+        else:
+            self.gets += 1
+        content = encode_object(self.objects.get(key, EMPTY_OBJECT))
+        found = GetResult(key, content, cluster_id=CLUSTER_ID)
+        on_done(SimpleNamespace(key=key, error=error, result=lambda: found))
+
+
+class MemoryGateway:
+    """Commands in, bytes out."""
+
+    def __init__(self, password: bytes = b"") -> None:
+        self.batch = MemoryBatch()
+        self.store = Store(cast(Batch, self.batch), CONFIG, COMMANDS, port=6379, password=password)
+
+    def session(self) -> Session:
+        number = len(self.store.sessions) + 1
+        session = Session(number, authenticated=not self.store.password)
+        self.store.sessions[number] = session
+        return session
+
+    def say(self, session: Session, *words: bytes) -> None:
+        """Begin a command."""
+        dispatch(self.store, session, list(words))
+        self.store.keys.submit()
+
+    def settle_all(self) -> None:
+        while self.batch.under_way:
+            self.batch.settle()
+            self.store.keys.submit()
+
+    def answers(self, session: Session) -> bytes:
+        """All that the connection is sent."""
+        session.collect()
+        data = bytes(session.unsent)
+        session.unsent.clear()
+        return data
+
+    def ask(self, session: Session, line: str | bytes) -> bytes:
+        """One command, and its whole answer."""
+        words = line.encode() if isinstance(line, str) else line
+        self.say(session, *words.split())
+        self.settle_all()
+        return self.answers(session)

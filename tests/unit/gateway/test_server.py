@@ -1,0 +1,64 @@
+"""The loop of the gateway, over real sockets."""
+
+from __future__ import annotations
+
+import select
+import socket
+
+import pytest
+
+from kvctl.gateway.resp_encoder import bulk
+from kvctl.gateway.server import GatewayServer
+from kvctl.gateway.session import ANSWERS_MAX, UNSENT_BYTES_MAX
+from tests.unit.gateway.memory_batch import MemoryGateway
+
+LARGE = bytes(UNSENT_BYTES_MAX)
+
+
+@pytest.mark.parametrize(
+    ("command", "answer", "count"),
+    [(b"PING\r\n", b"+PONG\r\n", 5 * ANSWERS_MAX), (b"GET large\r\n", bulk(LARGE), 12)],
+)
+def test_it_never_waits_while_something_of_a_pipeline_is_left(
+    command: bytes, answer: bytes, count: int
+) -> None:
+    gateway, waits = MemoryGateway(), 0
+    gateway.say(gateway.session(), b"SET", b"large", LARGE)
+    gateway.settle_all()
+
+    def turn(descriptor: int) -> None:
+        nonlocal waits
+        if gateway.batch.under_way:
+            gateway.settle_all()
+        else:
+            waits += not select.select([descriptor], [], [], 0)[0]
+
+    gateway.batch.turn = turn  # type: ignore[attr-defined]
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        server = GatewayServer(gateway.store, listener, connections_max=1)
+        sessions = gateway.store.sessions
+        with socket.create_connection(listener.getsockname()) as client:
+            client.sendall(command * count)
+            answers = bytearray()
+            while len(answers) < len(answer) * count:
+                server.run_once()
+                assert all(len(one.unsent) <= 3 * UNSENT_BYTES_MAX for one in sessions.values())
+                while select.select([client], [], [], 0)[0]:
+                    answers += client.recv(1 << 16)
+        server.close()
+    assert answers == answer * count
+    assert waits == 0
+
+
+def test_a_listing_shows_the_writes_before_it_in_a_pipeline_and_none_behind_it() -> None:
+    gateway = MemoryGateway()
+    gateway.batch.turn = lambda _: gateway.settle_all()  # type: ignore[attr-defined]
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        server = GatewayServer(gateway.store, listener, connections_max=1)
+        with socket.create_connection(listener.getsockname()) as client:
+            client.sendall(b"SET a 1\nDBSIZE\nSET b 1\nKEYS b\nDEL a b\nSCAN 0\nQUIT\n")
+            while not gateway.store.accepted or gateway.store.sessions:
+                server.run_once()
+            with client.makefile("rb") as answers:
+                assert answers.read().split() == b"+OK :1 +OK *1 $1 b :2 *2 $1 0 *0 +OK".split()
+        server.close()

@@ -1,0 +1,185 @@
+"""Where clusters live, which one a command means, and what makes one exist."""
+
+from __future__ import annotations
+
+import pwd
+import stat
+from pathlib import Path
+from unittest.mock import Mock
+
+import msgspec
+import pytest
+
+from kvctl.cluster.state.lock import Caller
+from kvctl.cluster.state.locked_state import HeldState
+from kvctl.errors import ClusterNotFoundError, HomeError, NewerFormatError
+from kvctl.paths import (
+    FORMAT_VERSION,
+    ClusterDirectory,
+    choose_cluster,
+    cluster_directory,
+    cluster_names,
+    home_directory,
+    open_cluster,
+)
+from kvctl_node import VERSION
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+from kvctl_node.errors import ConfigError
+
+CONFIG = ClusterConfig(nodes=(NodeSpec(name="n1"),), quorum=QuorumConfig(n=1, r=1, w=1), name="a")
+
+
+def make_cluster(home: Path, name: str) -> ClusterDirectory:
+    directory = cluster_directory(name, home)
+    directory.path.mkdir(parents=True)
+    directory.write_format()
+    directory.save(CONFIG)
+    return directory
+
+
+@pytest.fixture(autouse=True)
+def no_cluster_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("KVCTL_CLUSTER", raising=False)
+
+
+def test_the_home_is_where_the_environment_says(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KVCTL_HOME", "/somewhere/else")
+    assert home_directory() == Path("/somewhere/else")
+    monkeypatch.delenv("KVCTL_HOME")
+    assert home_directory().name == "kvctl"
+
+
+@pytest.mark.parametrize(
+    ("environment", "named"),
+    [
+        ({}, "no home directory"),
+        ({"HOME": "relative"}, "no home directory"),
+        ({"HOME": "/somewhere", "XDG_STATE_HOME": "relative/state"}, "relative/state"),
+        ({"KVCTL_HOME": "~nobody-of-this-name/kvctl"}, "nobody-of-this-name"),
+    ],
+)
+def test_a_home_that_is_nowhere_is_refused_with_the_way_out(
+    monkeypatch: pytest.MonkeyPatch, environment: dict[str, str], named: str
+) -> None:
+    for name in ("KVCTL_HOME", "XDG_STATE_HOME", "HOME"):
+        monkeypatch.delenv(name, raising=False)
+    for name, value in environment.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(pwd, "getpwuid", Mock(side_effect=KeyError))
+    with pytest.raises(HomeError, match=named) as caught:
+        home_directory()
+    assert "KVCTL_HOME" in caught.value.message + caught.value.hint
+
+
+def test_a_user_without_a_home_can_say_where_the_state_is(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("KVCTL_HOME", raising=False)
+    monkeypatch.delenv("HOME", raising=False)
+    monkeypatch.setattr(pwd, "getpwuid", Mock(side_effect=KeyError))
+    monkeypatch.setenv("XDG_STATE_HOME", "/somewhere")
+    assert home_directory().is_absolute()
+
+
+@pytest.mark.parametrize(
+    ("there", "environment", "asked", "meant"),
+    [
+        ([], "", None, "default"),
+        (["shop"], "", None, "shop"),
+        (["shop", "lab", "default"], "", None, "default"),
+        (["shop"], "lab", None, "lab"),
+        (["shop"], "lab", "mine", "mine"),
+    ],
+)
+def test_a_name_wins_over_the_environment_over_the_only_cluster_over_the_default(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    there: list[str],
+    environment: str,
+    asked: str | None,
+    meant: str,
+) -> None:
+    for name in there:
+        make_cluster(tmp_path, name)
+    if environment:
+        monkeypatch.setenv("KVCTL_CLUSTER", environment)
+    assert choose_cluster(asked, tmp_path) == meant
+
+
+def test_nothing_is_guessed_among_several_nor_from_an_empty_name(tmp_path: Path) -> None:
+    make_cluster(tmp_path, "shop")
+    with pytest.raises(ConfigError, match="cluster name is empty"):
+        choose_cluster("", tmp_path)
+    make_cluster(tmp_path, "lab")
+    with pytest.raises(ClusterNotFoundError, match="lab, shop"):
+        choose_cluster(None, tmp_path)
+
+
+def test_a_directory_without_cluster_json_is_no_cluster(tmp_path: Path) -> None:
+    make_cluster(tmp_path, "shop").config_path.unlink()
+    assert cluster_names(tmp_path) == []
+    with pytest.raises(ClusterNotFoundError):
+        open_cluster("shop", tmp_path)
+
+
+def test_what_was_saved_is_loaded_and_private(tmp_path: Path) -> None:
+    directory = make_cluster(tmp_path, "a")
+    assert directory.load() == CONFIG
+    assert stat.S_IMODE(directory.config_path.stat().st_mode) == 0o600
+    assert [path.name for path in directory.path.iterdir() if path.name.startswith(".")] == []
+
+
+@pytest.mark.parametrize("name", ["", "..", "../x", "A", "-a", "a/b", "a" * 33, "a\n"])
+def test_a_name_that_could_leave_the_home_is_refused(tmp_path: Path, name: str) -> None:
+    with pytest.raises(ConfigError, match="invalid cluster name"):
+        cluster_directory(name, tmp_path)
+
+
+@pytest.mark.parametrize("is_other_format", [True, False])
+def test_what_a_later_kvctl_wrote_is_refused_and_named(
+    tmp_path: Path, is_other_format: bool
+) -> None:
+    directory = make_cluster(tmp_path, "a")
+    directory.version_path.write_text("99.1.0\n")
+    directory.config_path.write_text('{"from": "the future"}')
+    if is_other_format:
+        directory.format_path.write_text(f"{FORMAT_VERSION + 1}\n")
+    with pytest.raises(NewerFormatError) as caught:
+        directory.load()
+    assert caught.value.message == (
+        f"cluster 'a' was written by kvctl 99.1.0 and cannot be opened by {VERSION}"
+    )
+    assert caught.value.hint.startswith("upgrade to kvctl 99.1.0 or later")
+
+
+@pytest.mark.parametrize(
+    ("file", "content", "error", "words"),
+    [
+        ("cluster.json", '{"from": "the future"}', ConfigError, "from"),
+        ("cluster.json", "{", ConfigError, r"cluster\.json"),
+        ("format", "one", HomeError, "valid format version"),
+    ],
+)
+def test_damage_is_told_and_taken_neither_for_a_later_version_nor_for_no_cluster(
+    tmp_path: Path, file: str, content: str, error: type[Exception], words: str
+) -> None:
+    directory = make_cluster(tmp_path, "a")
+    (directory.path / file).write_text(content)
+    with pytest.raises(error, match=words):
+        directory.load()
+    assert cluster_names(tmp_path) == ["a"]
+
+
+def test_the_layout_of_an_earlier_version_is_renewed_in_its_place(tmp_path: Path) -> None:
+    directory = make_cluster(tmp_path, "a")
+    directory.version_path.unlink()
+    directory.format_path.write_text("1\n")
+    warnings: list[str] = []
+    held = HeldState(directory, CONFIG, Caller(warn=warnings.append))
+    held.save(msgspec.structs.replace(CONFIG, made_at=str(directory.place())))
+    saved = held.config
+    held.save(saved)
+    (warning,) = warnings
+    assert f"releases before {VERSION} will no longer be able to open it" in warning
+    assert directory.format_path.read_text() == f"{FORMAT_VERSION}\n"
+    assert directory.written_by() == VERSION
+    moved = ClusterDirectory(directory.path.rename(tmp_path / "moved"))
+    assert not moved.is_copy(saved), "it is the same file, with its new time"

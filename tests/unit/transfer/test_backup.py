@@ -1,0 +1,39 @@
+"""Backups beside other backups, and beside replicas that lag behind."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from unittest.mock import MagicMock, Mock
+
+import pytest
+
+from kvctl.transfer.backup import RECORDS, SUMMARY, Restorer, read_summary, write_backup
+from kvctl_node.errors import InvalidRequestError
+
+
+def client_with(*keys: str) -> MagicMock:
+    """A client whose scans find these keys."""
+    version = Mock(to_json=lambda: {"value": "v"})
+    found = [Mock(key=key.encode(), text=key, siblings=[version], context="seen") for key in keys]
+    return MagicMock(scan=lambda **_: iter(found))
+
+
+def test_of_two_backups_into_one_directory_the_first_to_end_stays_whole(tmp_path: Path) -> None:
+    def overtake() -> None:
+        write_backup(client_with("b", "c"), "shop", tmp_path, r=2)
+
+    (tmp_path / f"{RECORDS}.0123abcd").write_bytes(b"of one that was killed")
+    with pytest.raises(InvalidRequestError, match="already contains a backup"):
+        write_backup(client_with("a"), "shop", tmp_path, r=2, on_key=overtake)
+    assert read_summary(tmp_path).keys == 2
+    assert {path.name for path in tmp_path.iterdir()} == {RECORDS, SUMMARY}
+
+
+def test_a_restore_deletes_the_versions_that_it_found_though_a_read_would_miss_them(
+    tmp_path: Path,
+) -> None:
+    write_backup(client_with(), "shop", tmp_path, r=2)
+    client = client_with("later")
+    assert Restorer(client, Mock()).restore(tmp_path, replace=True) == 1
+    delete = client.batch.return_value.__enter__.return_value.delete
+    assert delete.call_args.kwargs.get("context") == "seen"
