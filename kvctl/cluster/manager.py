@@ -54,7 +54,7 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.link_fault import LinkFault
 
 if TYPE_CHECKING:
-    from kvctl.experiments.check.verdict import Verdict
+    from kvctl.check.verdict import Verdict
 
 REMEMBERED = 40
 """How many of its last requests a client keeps, for whoever looks into a failure."""
@@ -447,7 +447,7 @@ class Cluster:
         `InvalidRequestError`, and `KvctlError` if a node is stopped or `out` cannot be written.
         """
         # A check acts through this class, and nobody else needs its checkers.
-        from kvctl.experiments.check.run.from_python import verdict_on  # noqa: PLC0415
+        from kvctl.harness.api import verdict_on  # noqa: PLC0415
 
         folder = None if out is None else Path(out)
         return verdict_on(

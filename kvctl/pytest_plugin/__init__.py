@@ -38,8 +38,8 @@ from kvctl.pytest_plugin.factories import CLUSTER_FIXTURES, OPTIONS, RUNNING, SH
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from kvctl.check.verdict import Verdict
     from kvctl.cluster.manager import Cluster
-    from kvctl.experiments.check.verdict import Verdict
 
 kvctl_proc = factories.kvctl_proc()
 kvctl_client = factories.kvctl_client("kvctl_proc")
@@ -181,7 +181,7 @@ def kvctl_check(tmp_path: Path, request: pytest.FixtureRequest) -> Callable[...,
 
     `faults` and `demand` accept the same values as `--faults` and `--demand`. Pass a running
     `kvctl.Cluster` as `cluster`, or omit it to use a temporary cluster. Other keyword arguments set
-    fields of `kvctl.experiments.check.run.plan.Plan`.
+    fields of `kvctl.harness.options.Plan`.
 
     If the verdict is not valid, the test fails with a summary of it. The run's files are saved
     under `tmp_path`, and their directory is recorded as a test property in JUnit reports.

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from kvctl.experiments.check.run.from_python import verdict_on
-from kvctl.experiments.check.verdict import Result, Verdict, summary_lines
+from kvctl.check.verdict import Result, Verdict, summary_lines
+from kvctl.harness.api import verdict_on
 
 if TYPE_CHECKING:
     from kvctl.cluster.manager import Cluster

@@ -51,8 +51,8 @@ OUTSIDE_FOR_KVCTL = (
 )
 OFFERED_LATE = {
     "kvctl.cluster.manager": {
-        "kvctl.experiments.check.run.from_python",
-        "kvctl.experiments.check.verdict",
+        "kvctl.harness.api",
+        "kvctl.check.verdict",
     }
 }
 """The one way upward: a check acts through `Cluster`, and `Cluster.check` offers it."""
@@ -292,15 +292,8 @@ def test_the_checkers_know_neither_clusters_nor_clients() -> None:
         "kvctl.text.problem_summary",
         "kvctl_node.config.documents",
     )
-    allowed = ("kvctl.experiments.check", "kvctl.errors", "kvctl_node.errors", *reading)
-    beside = [f"kvctl.experiments.check.{one}" for one in ("run", "targets", "report")]
-    pure = [
-        path
-        for path in sources("kvctl/experiments/check")
-        if not any(is_within(module_name(path), one) for one in beside)
-    ]
-    assert imports_into(pure, "kvctl", "kvctl_node", but=allowed) == []
-    assert imports_into(pure, *beside) == []
+    allowed = ("kvctl.check", "kvctl.errors", "kvctl_node.errors", *reading)
+    assert imports_into(sources("kvctl/check"), "kvctl", "kvctl_node", but=allowed) == []
 
 
 def test_the_model_of_the_dashboard_knows_no_screen_and_reads_no_clock() -> None:

@@ -11,11 +11,11 @@ from typing import Annotated, Any
 import msgspec
 from msgspec.inspect import StructType, multi_type_info
 
+from kvctl.check.history.operation import HistoryLine
 from kvctl.cli.demos.runner import Result as Play
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cluster.monitoring.models import ClusterSummary, DoctorFinding
 from kvctl.cluster.state.autoscale import AutoscaleDocument
-from kvctl.experiments.check.history.operation import HistoryLine
 from kvctl.schemas import cluster, data, faults, lab, replication, reports, settings
 from kvctl.schemas.base import Document, fields_of
 from kvctl.terminal.output import Table

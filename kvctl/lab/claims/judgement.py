@@ -8,17 +8,17 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.experiments.check.checkers.accounting import KeyAccount
-from kvctl.experiments.check.checkers.reads import (
+from kvctl.check.checkers.reads import (
     check_deletes,
     check_durability,
     check_recency,
     check_sessions,
 )
-from kvctl.experiments.check.guarantees import Guarantee
-from kvctl.experiments.check.history.operation import Operation, Outcome
-from kvctl.experiments.check.models import MODELS
-from kvctl.experiments.check.verdict import Finding, Violation
+from kvctl.check.checkers.supersession import KeyAccount
+from kvctl.check.guarantees import Guarantee
+from kvctl.check.history.operation import Operation, Outcome
+from kvctl.check.models import MODELS
+from kvctl.check.verdict import Finding, Violation
 from kvctl.lab.claims.client_log import ClientLog, LoggedReply, LoggedRequest
 from kvctl.lab.steps.message_words import NOTHING, text_of
 from kvctl_node.causality.causal_context import CausalContext

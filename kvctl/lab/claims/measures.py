@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from kvctl.check.guarantees import Guarantee
 from kvctl.cluster.node_selectors import check_names
-from kvctl.experiments.check.guarantees import Guarantee
 from kvctl.lab.claims.judgement import describe, judge
 from kvctl.lab.steps.message_words import HINTS, MERKLE, REQUESTS, copy_text, listed
 from kvctl.lab.steps.watched_cluster import WatchedCluster

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import TypeVar
 
-from kvctl.experiments.check.checkers.fewest_parts import fewest
+from kvctl.check.shrink import fewest
 from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.stepped_cluster import STEP_S
 from kvctl.text.durations import parse_duration

@@ -13,13 +13,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
+from kvctl.bench.runner import sum_up
 from kvctl.client.results import GetResult, PutResult
 from kvctl.cluster.monitoring.ownership import place_document
 from kvctl.cluster.monitoring.wait import parse_condition
 from kvctl.cluster.node_selectors import nodes_by_center, nodes_meant
 from kvctl.cluster.repair import hints_document
 from kvctl.errors import ExitCode, WaitTimeoutError
-from kvctl.experiments.bench.bench import sum_up
 from kvctl.lab.shell.lab_faults import LabFaults
 from kvctl.lab.shell.lab_members import LabMembers
 from kvctl.lab.shell.outcome import Outcome, failure

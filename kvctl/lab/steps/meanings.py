@@ -10,6 +10,7 @@ from collections.abc import Sequence
 import msgspec
 from msgspec.structs import replace
 
+from kvctl.bench.workload import WorkloadOptions
 from kvctl.cluster.faults.links import LinksMeant
 from kvctl.cluster.membership.change_request import (
     WantedChange,
@@ -20,7 +21,6 @@ from kvctl.cluster.membership.change_request import (
 )
 from kvctl.cluster.node_selectors import nodes_by_center
 from kvctl.errors import RefutedError
-from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.lab.claims.claim import read_claim
 from kvctl.lab.steps.air import Flight, quoted
 from kvctl.lab.steps.message_words import GROUPS

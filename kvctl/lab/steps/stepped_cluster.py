@@ -13,12 +13,12 @@ from functools import partial
 
 from msgspec.structs import asdict, replace
 
+from kvctl.bench.workload import KEY_PREFIX, WorkloadClient, WorkloadOptions
 from kvctl.cluster.config.diff import with_capacities
 from kvctl.cluster.membership.change_request import WantedChange
 from kvctl.cluster.membership.finalize import dispensable
 from kvctl.cluster.membership.readmit import are_disks_known, forced_admission
 from kvctl.cluster.node_selectors import check_names
-from kvctl.experiments.bench.workload import KEY_PREFIX, WorkloadClient, WorkloadOptions
 from kvctl.lab.steps.air import Flight
 from kvctl.lab.steps.journal import Entry, EntryKind
 from kvctl.lab.steps.lab_nodes import LabNodes

@@ -11,8 +11,8 @@ from collections import Counter
 
 from msgspec.structs import replace
 
+from kvctl.bench.workload import Measurement, WorkloadOptions
 from kvctl.dashboard.view.questions.event_words import plain_words
-from kvctl.experiments.bench.workload import Measurement, WorkloadOptions
 from kvctl.lab.claims.client_log import ClientLog
 from kvctl.lab.memory_storage_engine import DiskImage, MemoryStorageEngine
 from kvctl.lab.steps.air import Air, Flight

@@ -14,8 +14,8 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from kvctl.bench import runner
 from kvctl.cluster.manager import Cluster
-from kvctl.experiments.bench import bench
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 
@@ -140,7 +140,7 @@ def test_whoever_asks_while_a_node_is_dead_is_told_of_it(kvctl: Command) -> None
 def test_the_echoes_of_a_short_benchmark_take_no_longer_than_it(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bench, "measure_echo", echo := Mock(wraps=bench.measure_echo))
+    monkeypatch.setattr(runner, "measure_echo", echo := Mock(wraps=runner.measure_echo))
     measured = kvctl("bench", "--keys", "200", "--time", "200ms", "--yardstick", "-o", "json")
     assert measured.document["echo_per_s"] > 0
     assert echo.call_args_list == [call(0.05)] * 2  # before and after, each at two depths
@@ -150,7 +150,7 @@ def test_a_benchmark_tells_its_figures_though_its_keys_cannot_be_removed(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as broken:
-        broken.setattr(bench, "remove_keys", Mock(side_effect=UnavailableError("too few.")))
+        broken.setattr(runner, "remove_keys", Mock(side_effect=UnavailableError("too few.")))
         measured = kvctl("bench", "--keys", "2", "--time", "50ms", "-o", "json")
     assert int(kvctl("bench", "--cleanup").text) == 2
     assert (measured.code, json.loads(measured.stdout)["errors"]) == (3, 0)

@@ -25,7 +25,7 @@ from pathlib import Path
 
 from platformdirs import user_cache_path
 
-from tests.cluster.check.other_stores import free_ports, listens, servers_in, wait_until
+from tests.cluster.check.external_stores import free_ports, listens, servers_in, wait_until
 
 JARS = Path(
     os.environ.get("KVCTL_TEST_CASSANDRA") or user_cache_path("kvctl-tests") / "cassandra-5.0.9"

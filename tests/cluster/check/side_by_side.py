@@ -24,14 +24,14 @@ from typing import NamedTuple, cast
 
 import psutil
 
+from kvctl.bench.histogram import LatencyHistogram
+from kvctl.bench.runner import remove_keys
+from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client import Client
 from kvctl.cluster.manager import Cluster
-from kvctl.experiments.bench.bench import remove_keys
-from kvctl.experiments.bench.histogram import LatencyHistogram
-from kvctl.experiments.bench.workload import WorkloadClient, WorkloadOptions
-from kvctl.experiments.check.targets.store_client import StoreClient, connect_to
+from kvctl.stores.client_adapter import StoreClient, connect_to
 from tests.cluster.check.cassandra_nodes import cassandra_cluster
-from tests.cluster.check.other_stores import working_in
+from tests.cluster.check.external_stores import working_in
 
 KEYS = 2000
 LOADS = [("put", 256), ("get", 256), ("put", 1), ("get", 1)]

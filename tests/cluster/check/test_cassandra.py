@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.bench.runner import run_bench
+from kvctl.bench.worker import WorkerOrder
+from kvctl.bench.workload import WorkloadOptions
 from kvctl.check import Guarantee, Result
-from kvctl.experiments.bench.bench import run_bench
-from kvctl.experiments.bench.worker import WorkerOrder
-from kvctl.experiments.bench.workload import WorkloadOptions
-from kvctl.experiments.check.run.checked_run import run_check
-from kvctl.experiments.check.run.fault_schedule import FaultKind
-from kvctl.experiments.check.run.plan import Plan
-from kvctl.experiments.check.targets.store_client import connect_to
+from kvctl.harness.options import Plan
+from kvctl.harness.runner import run_check
+from kvctl.stores.client_adapter import connect_to
+from kvctl.stores.fault_schedule import FaultKind
 from tests.cli.cli_run import Command
 from tests.cluster.check.cassandra_nodes import cassandra_cluster, why_none
 
@@ -151,7 +151,7 @@ def test_a_check_shows_what_the_last_writer_costs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     if result is Result.INVALID:  # a single node has no hints: it is enough to wait for them once
-        monkeypatch.setattr("kvctl.experiments.check.targets.cassandra.servers.HINT_SETTINGS", {})
+        monkeypatch.setattr("kvctl.stores.cassandra.target.HINT_SETTINGS", {})
     plan = Plan(
         workload=workload,
         seed=1,

@@ -13,8 +13,8 @@ import pytest
 
 from kvctl.check import Result, Verdict
 from kvctl.cluster.manager import Cluster
-from kvctl.experiments.check.run.fault_schedule import DiskHarm, FaultKind, PlannedFault
-from kvctl.experiments.check.targets.cluster_faults import course_of
+from kvctl.stores.fault_schedule import DiskHarm, FaultKind, PlannedFault
+from kvctl.stores.native_faults import course_of
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 from tests.cluster.command_process import start_kvctl

@@ -10,11 +10,11 @@ import pytest
 import redis
 
 from kvctl.check import Guarantee, Result
-from kvctl.experiments.check.run.checked_run import run_check
-from kvctl.experiments.check.run.fault_schedule import FaultKind, PlannedFault
-from kvctl.experiments.check.run.plan import Plan
-from kvctl.experiments.check.targets.local_servers import LocalServers
-from tests.cluster.check.other_stores import redis_cluster, wait_until
+from kvctl.harness.options import Plan
+from kvctl.harness.runner import run_check
+from kvctl.stores.fault_schedule import FaultKind, PlannedFault
+from kvctl.stores.process_faults import LocalServers
+from tests.cluster.check.external_stores import redis_cluster, wait_until
 
 A_REPLICA_RETURNS_WHILE_ITS_MASTER_IS_GONE = 38356
 """With this seed the replicas are stopped, writes go on, and then the first master is killed just

@@ -8,7 +8,7 @@ from string import ascii_lowercase
 
 import msgspec
 
-from kvctl.experiments.check.checkers.fewest_parts import fewest
+from kvctl.check.shrink import fewest
 from kvctl.lab.search.shortening import play_until, shorten
 from kvctl.lab.steps.message_words import text_of
 from kvctl.lab.steps.script import HERE

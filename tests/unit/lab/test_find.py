@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.experiments.check.checkers.fewest_parts import fewest
+from kvctl.check.shrink import fewest
 from kvctl.lab.claims.claim import Claim, read_claim
 from kvctl.lab.search.search import find
 from kvctl.lab.search.shortening import play_until, shorten

@@ -19,6 +19,7 @@ from typing import Any, get_args
 import msgspec
 from msgspec import inspect as types
 
+from kvctl.check.guarantees import GUARANTEES
 from kvctl.cli.command_table import COMMANDS
 from kvctl.cli.demos.claims.check import Check
 from kvctl.cli.demos.scenario import Lines, Scenario, ScenarioCluster, Step
@@ -28,10 +29,9 @@ from kvctl.cluster.config.diff import APPLIED_AT_START
 from kvctl.cluster.config.explain import explain, explain_levels
 from kvctl.cluster.config.up_options import UpOptions, new_config
 from kvctl.errors import ExitCode
-from kvctl.experiments.check.guarantees import GUARANTEES
-from kvctl.experiments.check.run.workloads import WORKLOADS
 from kvctl.gateway.dispatch import COMMANDS as REDIS_COMMANDS
 from kvctl.gateway.dispatch import REASONS
+from kvctl.harness.workloads import WORKLOADS
 from kvctl.lab.claims.measures import MEASURES
 from kvctl.lab.examples import EXAMPLES, summary_of
 from kvctl.lab.steps.grammar import STEPS

@@ -24,7 +24,7 @@ from kvctl.cli.options import At, Prefix, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between
 from kvctl.client import GetResult
 from kvctl.errors import ExitCode
-from kvctl.experiments.check.targets.store_client import EXPIRY, StoreClient
+from kvctl.stores.client_adapter import EXPIRY, StoreClient
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
 from kvctl.text.plural import counted

@@ -7,14 +7,14 @@ from typing import Annotated, Any, Literal
 from msgspec import Struct
 from msgspec.structs import asdict
 
+from kvctl.bench.runner import BenchReport, remove_keys, run_bench
+from kvctl.bench.worker import WorkerOrder
+from kvctl.bench.workload import WorkloadOptions
 from kvctl.cli.commands.data.records.moving import connect
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import At, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
 from kvctl.errors import ExitCode
-from kvctl.experiments.bench.bench import BenchReport, remove_keys, run_bench
-from kvctl.experiments.bench.worker import WorkerOrder
-from kvctl.experiments.bench.workload import WorkloadOptions
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError

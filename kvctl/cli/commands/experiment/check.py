@@ -20,6 +20,8 @@ from msgspec.structs import asdict
 
 from kvctl.check import History, Result, Verdict
 from kvctl.check import check as judge
+from kvctl.check.guarantees import GUARANTEES
+from kvctl.check.verdict import result_labels, summary_lines, tolerated_note
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import (
     Level,
@@ -33,14 +35,12 @@ from kvctl.cli.options import (
 )
 from kvctl.cli.parameters import Between, Names, Seconds
 from kvctl.errors import ExitCode
-from kvctl.experiments.check.guarantees import GUARANTEES
-from kvctl.experiments.check.run.checked_run import run_check
-from kvctl.experiments.check.run.directory import RunDirectory
-from kvctl.experiments.check.run.fault_schedule import FAULT_WORDS, fault_kinds
-from kvctl.experiments.check.run.plan import USUAL_NODES, Plan
-from kvctl.experiments.check.run.trial import Moment
-from kvctl.experiments.check.run.workloads import WORKLOADS, workload_named
-from kvctl.experiments.check.verdict import result_labels, summary_lines, tolerated_note
+from kvctl.harness.artifacts import RunDirectory
+from kvctl.harness.options import USUAL_NODES, Plan
+from kvctl.harness.phases import Moment
+from kvctl.harness.runner import run_check
+from kvctl.harness.workloads import WORKLOADS, workload_named
+from kvctl.stores.fault_schedule import FAULT_WORDS, fault_kinds
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin

@@ -13,11 +13,11 @@ import pytest
 
 from kvctl.check import check
 from kvctl.cli.commands.experiment.check import FirstInterrupt
-from kvctl.experiments.check.run.directory import RunDirectory
-from kvctl.experiments.check.run.plan import Plan
+from kvctl.harness.artifacts import RunDirectory
+from kvctl.harness.options import Plan
 from kvctl.schemas.reports import VerdictDocument
 from tests.cli.cli_run import Command
-from tests.unit.experiments.check.told_histories import told
+from tests.unit.check.history_builder import told
 
 JEPSENS = """{:process 0, :type :invoke, :f :write, :value 1}
 {:process 0, :type :ok, :f :write, :value 1}

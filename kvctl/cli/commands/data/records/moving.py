@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, cast
 from kvctl.cli.commands.data.conflicts import merged
 from kvctl.cli.commands.data.records.comparison import NAMED_MAX, Comparison
 from kvctl.client.results import encode_value
-from kvctl.experiments.check.targets.store import bytes_of
-from kvctl.experiments.check.targets.store_client import connect_to
-from kvctl.experiments.check.targets.target import Asked
 from kvctl.schemas.data import DefinitionDocument
+from kvctl.stores.base import bytes_of
+from kvctl.stores.client_adapter import connect_to
+from kvctl.stores.target import Asked
 from kvctl.terminal.output import Table, one_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import counted
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from kvctl.cli.invocation import Invocation
     from kvctl.cli.options import At
     from kvctl.client import Batch, Client
-    from kvctl.experiments.check.targets.store_client import StoreClient
+    from kvctl.stores.client_adapter import StoreClient
 
 
 def connect(

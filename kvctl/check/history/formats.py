@@ -1,0 +1,95 @@
+"""Splits a history into numbered entries. The content, not the file name, selects JSON or EDN.
+
+In both formats, entries follow one another or form an array, and an incomplete last line is
+ignored because it means that the writer was killed.
+"""
+
+from __future__ import annotations
+
+import re
+from io import BytesIO
+from typing import Any
+
+import msgspec
+
+from kvctl.check.history.edn import EdnError, read_edn_entries
+from kvctl.check.history.operation import HistoryLine
+from kvctl.check.history.validation import HistoryError, Problem
+from kvctl.text.json_stream import json_texts
+from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
+
+Entry = tuple[int, Any]
+"""The line on which an entry starts, and its content: plain data or a complete `HistoryLine`."""
+
+FORMAT_HINT = (
+    'record each operation as {"process": 0, "type": "invoke", "f": "write", "key": "k1", '
+    '"value": "1"} or the same map in EDN, followed by an entry of type ok, fail or info'
+)
+_FIRST_KEY = re.compile(
+    rb"""^[ \t]*;.*
+    | (?P<json> \{\s*"[^"\n]*"\s*:\s*(?:["\d\[{-]|true|false|null|NaN) )
+    | (?P<edn> \{(?:[\s,]|;.*)*+(?::\w|"[^"\n]*"\s+\S) )""",
+    re.VERBOSE | re.MULTILINE,
+)
+"""An EDN comment, or the start of a JSON object or an EDN map."""
+_EMPTY = re.compile(rb"(?:\s|;.*|\[\s*\]|\(\s*\))*+")
+
+
+def read_entries(content: bytes) -> tuple[list[Entry], list[Problem]]:
+    """Return the entries of a history and its syntax errors.
+
+    Raises `HistoryError` if the content is neither JSON nor EDN.
+    """
+    try:
+        text = plain_text(content)
+    except UNREADABLE as error:
+        raise HistoryError([f"cannot read the history: {error}"]) from error
+    for match in _FIRST_KEY.finditer(text):
+        if match["json"]:
+            return _json_entries(text)
+        if match["edn"]:
+            return _edn_entries(text.decode("utf-8", "backslashreplace"))
+    if _EMPTY.fullmatch(text):
+        return [], []
+    raise HistoryError(["the input is not a JSON or EDN history"], hint=FORMAT_HINT)
+
+
+def _json_entries(content: bytes) -> tuple[list[Entry], list[Problem]]:
+    decoder = msgspec.json.Decoder(HistoryLine)
+    entries: list[Entry] = []
+    problems = []
+    last = b""
+    for number, text in json_texts(BytesIO(content), bytes_max=len(content)):
+        assert text is not None, "an entry cannot be longer than the input"
+        last = text
+        try:
+            try:
+                entries.append((number, decoder.decode(text)))
+            except msgspec.ValidationError:
+                entries.append((number, msgspec.json.decode(text)))
+        except UNREADABLE as error:
+            problems.append(Problem(number, "invalid JSON", why_unreadable(error, text)))
+    if entries and problems and not content.endswith(b"\n") and _is_truncated(last):
+        problems.pop()
+    return entries, problems
+
+
+def _is_truncated(text: bytes) -> bool:
+    try:
+        msgspec.json.decode(text)
+    except UNREADABLE as error:
+        return "truncated" in str(error)
+    return False
+
+
+def _edn_entries(text: str) -> tuple[list[Entry], list[Problem]]:
+    """Read up to the first syntax error, after which the boundaries of entries are unknown."""
+    entries: list[Entry] = []
+    try:
+        for entry in read_edn_entries(text):
+            entries.append(entry)  # keeps the entries before an error
+    except EdnError as error:
+        is_alone_on_last_line = bool(entries) and entries[-1][0] < error.line > text.count("\n")
+        if not (error.is_truncated and is_alone_on_last_line):
+            return entries, [Problem(error.line, "invalid EDN", str(error))]
+    return entries, []

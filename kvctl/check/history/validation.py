@@ -1,0 +1,97 @@
+"""Validates the lines of a history, and reports each cause of a problem once."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from operator import attrgetter
+from typing import NamedTuple
+
+import msgspec
+
+from kvctl.check.history.operation import NEMESIS, HistoryLine, LineType, fault_note
+from kvctl.errors import ExitCode, KvctlError
+from kvctl.text.problem_summary import ProblemSummary
+
+_TYPES = frozenset(LineType)
+
+
+class Problem(NamedTuple):
+    """An invalid line. Problems with the same `cause` are reported together."""
+
+    number: int
+    cause: str
+    detail: str = ""
+
+    @property
+    def message(self) -> str:
+        return f"{self.cause} ({self.detail})" if self.detail else self.cause
+
+
+class HistoryError(KvctlError):
+    """The input is not a valid history. `problems` has one message for each invalid line."""
+
+    exit_code = ExitCode.USAGE
+
+    def __init__(self, problems: Sequence[str], hint: str = "") -> None:
+        self.problems = tuple(problems)
+        super().__init__("; ".join(problems), hint=hint)
+
+    @classmethod
+    def from_problems(cls, problems: Iterable[Problem], hint: str = "") -> HistoryError:
+        """Create an error whose message names each cause once, with a count and line numbers."""
+        ordered = sorted(problems, key=attrgetter("number"))
+        summary = ProblemSummary()
+        for problem in ordered:
+            summary.add(problem.number, problem.message, cause=problem.cause)
+        error = cls(summary.lines(), hint)
+        error.problems = tuple(f"line {problem.number}: {problem.message}" for problem in ordered)
+        return error
+
+
+Begun = tuple[int, HistoryLine]
+"""The number and the content of the line with which an operation began."""
+
+
+def type_problem(number: int, type: object) -> Problem | None:
+    """Return a problem unless `type` is a `LineType`."""
+    if type in _TYPES:
+        return None
+    return Problem(number, f"type must be one of {', '.join(LineType)}", f"found {type!r}")
+
+
+def problem_of(
+    number: int, line: HistoryLine, above: HistoryLine | None, begun: Begun | None
+) -> Problem | None:
+    """Return the reason why `line` cannot follow `above`, if there is one.
+
+    `begun` is the operation that the line's process has in flight.
+    """
+    if above is not None and line.index <= above.index:
+        return Problem(number, "indexes must increase", f"{line.index} follows {above.index}")
+    if above is not None and line.time < above.time:
+        return Problem(number, "entries must be in time order", f"{line.time} follows {above.time}")
+    if problem := type_problem(number, line.type):
+        return problem
+    if line.process != NEMESIS:
+        return _pairing_problem(number, line, begun)
+    try:
+        fault_note(line)
+    except msgspec.ValidationError as error:
+        return Problem(number, "invalid fault description", str(error))
+    return None
+
+
+def _pairing_problem(number: int, line: HistoryLine, begun: Begun | None) -> Problem | None:
+    if begun is None:
+        if line.type == LineType.INVOKE:
+            return None
+        detail = f"{line.f} by process {line.process}"
+        return Problem(number, "completion without an invocation", detail)
+    first, known = begun
+    if line.type == LineType.INVOKE:
+        detail = f"process {line.process} invoked {known.f} on line {first}"
+        return Problem(number, "invocation while another operation is in flight", detail)
+    if (line.f, line.key) != (known.f, known.key):
+        detail = f"{line.f} on key {line.key}, but line {first} has {known.f} on key {known.key}"
+        return Problem(number, "completion does not match its invocation", detail)
+    return None

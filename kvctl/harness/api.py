@@ -1,0 +1,40 @@
+"""A check that a program asks for in the words of the command: `Cluster.check`, `kvctl_check`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from kvctl.check.verdict import Verdict
+from kvctl.cluster.manager import Cluster
+from kvctl.harness.options import Plan
+from kvctl.harness.runner import run_check
+from kvctl.stores.fault_schedule import fault_kinds
+from kvctl.text.durations import parse_duration
+
+
+def verdict_on(
+    cluster: Cluster | None,
+    workload: str,
+    *,
+    faults: str,
+    time: str,
+    demand: str,
+    out: Path | None,
+    **options: Any,
+) -> Verdict:
+    """Check this cluster, or a new one. `out` gets all files; `options` are fields of `Plan`."""
+    plan = Plan(
+        workload=workload,
+        seconds=parse_duration(time, option="time"),
+        faults=fault_kinds(faults.split(",")),
+        demand=tuple(name.strip() for name in demand.split(",") if name.strip()),
+        **options,
+    )
+    name, home = (None, None) if cluster is None else (cluster.name, cluster.home)
+    run = run_check(plan, cluster=name, home=home, out=out)
+    if out is not None and run.directory is not None:
+        run.keep_history()
+        commands = (plan.command,)
+        run.directory.keep_verdict(run.history, run.verdict, title=str(plan), commands=commands)
+    return run.verdict

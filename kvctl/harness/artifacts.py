@@ -1,0 +1,141 @@
+"""The files of a run, in one directory that can be moved or sent.
+
+plan.json       the settings, with the seed; `kvctl check --replay DIR` runs it again
+history.jsonl   every operation and fault; `kvctl check --analyse DIR` judges it again
+history.edn     the same for Jepsen's tools, if requested
+independent/    and that of each key by itself, in KEY/history.edn
+verdict.json    what `-o json` prints
+report.html     the verdict, with plots, if `kvctl[report]` is installed
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from importlib.util import find_spec
+from pathlib import Path
+from shlex import quote
+from urllib.parse import quote as quote_path
+
+import msgspec
+
+from kvctl.check.history.history import History
+from kvctl.check.history.jepsen import independent, lines_to_edn
+from kvctl.check.history.operation import HistoryLine
+from kvctl.check.verdict import Verdict
+from kvctl.errors import OutputError
+from kvctl.harness.options import Plan
+from kvctl.stores.url import without_password
+from kvctl_node.errors import ConfigError
+
+NAME_BYTES_MAX = 200
+"""Of a folder that is named for a key."""
+
+
+class _Promise(msgspec.Struct):
+    name: str
+    promised: bool
+
+
+class _Judged(msgspec.Struct):
+    """The fields of `verdict.json` that are read."""
+
+    guarantees: list[_Promise]
+
+
+class RunDirectory:
+    """The paths and contents of the files.
+
+    Files that cannot be written raise `OutputError`, and bad ones `ConfigError`.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.history_path = path / "history.jsonl"
+        self.report_path = path / "report.html"
+        self._plan_path = path / "plan.json"
+
+    def make(self, plan: Plan | None) -> None:
+        """Create it for a run, or only for a verdict. Raises `ConfigError` if it has a history."""
+        if self.history_path.exists():
+            raise ConfigError(
+                f"{self.path} already contains the history of another run",
+                hint="choose another directory with --out",
+            )
+        _make_folder(self.path)
+        if plan is not None:
+            shown = msgspec.structs.replace(plan, target=without_password(plan.target))
+            _write(self._plan_path, msgspec.json.format(msgspec.json.encode(shown)))
+
+    def plan(self) -> Plan:
+        """The plan of its run. Raises `ConfigError` if the file is missing or damaged."""
+        hint = ""
+        if self.history_path.exists():
+            path = quote(str(self.history_path))
+            hint = f"run `kvctl check WORKLOAD --import {path}` to check the history without a plan"
+        try:
+            return msgspec.json.decode(self._plan_path.read_bytes(), type=Plan)
+        except OSError as error:
+            why = f"cannot read {self._plan_path}: {error.strerror}"
+            raise ConfigError(why, hint=hint) from error
+        except msgspec.DecodeError as error:
+            why = f"{self._plan_path} is corrupt or was written by another version of kvctl"
+            raise ConfigError(why, hint=hint) from error
+
+    def keep_history(self, history: History) -> None:
+        """Write `history.jsonl`, unless a recorder has done that."""
+        _write(self.history_path, history.to_json_lines())
+
+    def promised(self) -> list[str]:
+        """The guarantees that decided its verdict; [] if it has none."""
+        try:
+            content = (self.path / "verdict.json").read_bytes()
+            document = msgspec.json.decode(content, type=_Judged)
+        except FileNotFoundError:
+            return []
+        except (OSError, msgspec.DecodeError) as error:
+            raise ConfigError(
+                f"cannot read the verdict in {self.path}: {error}",
+                hint="list the required guarantees with --demand",
+            ) from error
+        return [one.name for one in document.guarantees if one.promised]
+
+    def keep_verdict(
+        self, history: History, verdict: Verdict, *, title: str, commands: Sequence[str]
+    ) -> bool:
+        """Write it, and its report; False if that needs `kvctl[report]`, which is not installed."""
+        document = msgspec.json.format(msgspec.json.encode(verdict.to_json()))
+        _write(self.path / "verdict.json", document)
+        if not all(find_spec(name) for name in ("jinja2", "matplotlib")):
+            return False
+        from kvctl.harness.report.html import html_report  # noqa: PLC0415 - may not be installed
+
+        page = html_report(history, verdict, title=title, commands=commands)
+        _write(self.report_path, page.encode())
+        return True
+
+    def keep_edn(self, history: History) -> None:
+        """Write it whole, for Elle, and by key: all other checkers of Jepsen know one key only."""
+        self._write_edn(self.path, history.lines)
+        for number, (key, lines) in enumerate(independent(history.lines).items()):
+            name = quote_path(key, safe="").replace("..", "%2E%2E")
+            place = name if 0 < len(name) <= NAME_BYTES_MAX else f"key{number}"
+            self._write_edn(self.path / "independent" / place, lines)
+
+    def _write_edn(self, folder: Path, lines: Iterable[HistoryLine]) -> None:
+        text = "".join(f"{line}\n" for line in lines_to_edn(lines))
+        _make_folder(folder)
+        _write(folder / "history.edn", text.encode())
+
+
+def _make_folder(path: Path) -> None:
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise OutputError(f"cannot create {path}: {error.strerror}") from error
+
+
+def _write(path: Path, content: bytes) -> None:
+    try:
+        path.write_bytes(content)
+    except OSError as error:
+        raise OutputError(f"cannot write {path}: {error.strerror}") from error

@@ -1,0 +1,242 @@
+"""One run: clients and faults, then settling, then the final reads.
+
+    clients   ├ work ─────────────────────────────┤
+    nemesis   ├ … fault … fault … ────────────────┤ all healed
+    target                                          ├ settles ┤
+    final reads, of every key from every server                ├──┤
+
+A write that the final reads miss is lost. If they differ, the replicas differ. A target whose
+reads repair its replicas compares them before the final reads instead.
+"""
+
+from __future__ import annotations
+
+import random
+import secrets
+import threading
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
+from itertools import count, product
+from typing import Any, NamedTuple
+
+from kvctl.check.checkers.reads import SETTLE
+from kvctl.check.history.operation import NEMESIS, LineType
+from kvctl.check.history.recorder import Recorder
+from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.harness.nemesis import Nemesis
+from kvctl.harness.options import Plan
+from kvctl.harness.workloads import WORKLOADS, Session, Step, Workload
+from kvctl.stores.base import Store
+from kvctl.stores.fault_schedule import draw_schedule
+from kvctl.stores.target import Target
+from kvctl.text.plural import counted
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
+
+LOOK_EVERY_S = 0.25
+OPERATIONS_PER_KEY = 200
+"""Then clients change to new keys, so that lists stay short and the linearizability search fast."""
+REST_S = 0.05
+"""Pause after a failed operation, so that quick refusals do not fill the history."""
+DELETE_ATTEMPTS = 3
+
+
+class Moment(NamedTuple):
+    """The progress of a run."""
+
+    phase: str
+    left_s: float
+    operations: int
+    faults: Sequence[str]
+    """The current faults."""
+    hits: int
+
+
+class Trial:
+    """Runs a plan on a target, and records it."""
+
+    def __init__(self, plan: Plan, target: Target, recorder: Recorder) -> None:
+        """Raises `InvalidRequestError` if the target cannot do what the plan asks for."""
+        self._workload = _workload_for(plan, target)
+        self._plan = plan
+        self._target = target
+        self._recorder = recorder
+        self._stop = threading.Event()
+        # New keys for each run: the same plan may be run twice on one cluster.
+        self._prefix = f"check-{secrets.token_hex(3)}-"
+        schedule = draw_schedule(plan.seed, plan.faults, target.nodes, plan.seconds)
+        self._nemesis = Nemesis(target, schedule, recorder, self._stop)
+
+    def run(
+        self, on_look: Callable[[Moment], None], is_load_over: Callable[[], bool] = lambda: False
+    ) -> None:
+        """Run it to its end. `on_look` is called a few times per second.
+
+        `is_load_over` is called as often: it can end the load early; settling and reads follow.
+        """
+        with ThreadPoolExecutor(self._plan.clients + 1) as threads:
+            try:
+                work = [threads.submit(self._nemesis.work)]
+                work += [threads.submit(self._work, place) for place in range(self._plan.clients)]
+                for one in work:
+                    one.add_done_callback(self._stop_after_failure)
+                self._wait(on_look, is_load_over, work[0])
+            finally:
+                self._stop.set()
+        for one in work:
+            one.result()  # raises what ended it early
+        on_look(self._moment("converging", self._plan.settle_s))
+        if self._settle():
+            on_look(self._moment("final reads", 0.0))
+            self._read_all()
+
+    def delete_keys(self, on_warning: Callable[[str], None]) -> None:
+        """Delete the keys of this run from the target, and warn if any remain."""
+        remaining, failures = self._keys(), 0
+        while remaining:
+            try:
+                with closing(self._target.open_cleanup_store()) as store:
+                    while remaining:
+                        store.write(remaining[-1], None)
+                        remaining.pop()
+                        failures = 0
+            except StoreError as error:
+                failures += 1
+                if failures == DELETE_ATTEMPTS:
+                    on_warning(
+                        f"could not delete {counted(len(remaining), 'test key')} with the prefix "
+                        f"{self._prefix!r}: {error.message}"
+                    )
+                    return
+
+    def _keys(self) -> list[str]:
+        """Return every key that a client has used."""
+        return list(dict.fromkeys(one.key for one in self._recorder.lines if one.key is not None))
+
+    def _work(self, place: int) -> None:
+        """What one client does until it is stopped. `place`: its number, from 0."""
+        plan = self._plan
+        rng = random.Random(f"client {place} {plan.seed}")
+        session = Session(place)
+        keys = plan.clients if plan.own_keys else plan.keys
+        every_s = plan.clients / plan.rate_hz if plan.rate_hz else 0.0
+        due_s = time.monotonic() + every_s * rng.random()
+        with closing(self._target.open_store()) as store:
+            for done in count():
+                if every_s:
+                    self._stop.wait(max(0.0, due_s - time.monotonic()))
+                    due_s = max(due_s + every_s, time.monotonic() - every_s)
+                if self._stop.is_set():
+                    return
+                number = place if plan.own_keys else rng.randrange(keys)
+                key = f"{self._prefix}{number}.{done * plan.clients // (keys * OPERATIONS_PER_KEY)}"
+                end = self._do(store, session, key, self._workload.choose(rng, session, key))
+                if end is LineType.INFO:
+                    # What is unknown may still be done, so the client goes on as another process.
+                    # The remainder of a number is its client; the last one does the final reads.
+                    session = Session(session.process + plan.clients + 1)
+                if end is not LineType.OK:
+                    self._stop.wait(REST_S)
+
+    def _do(
+        self,
+        store: Store,
+        session: Session,
+        key: str,
+        step: Step,
+        *,
+        node: str | None = None,
+        final: bool = False,
+    ) -> LineType:
+        """Do one operation, and record its beginning and its end; how it ended."""
+        note, value = partial(self._recorder.note, session.process), step.value
+        fields: dict[str, Any] = {"saw": step.saw, "node": node}
+        note(LineType.INVOKE, step.f, key, value, final=final, **fields)
+        end = LineType.OK
+        try:
+            fields |= self._workload.carry_out(store, session, key, step, node=node)
+            fields |= {"node": node or store.asked, "replicas": store.answered}
+        except StoreError as error:
+            end = LineType.INFO if isinstance(error, IndeterminateError) else LineType.FAIL
+            fields["error"] = error.message
+        note(end, step.f, key, fields.pop("value", value), **fields)
+        return end
+
+    def _stop_after_failure(self, done: Future[None]) -> None:
+        if done.exception() is not None:
+            self._stop.set()
+
+    def _wait(
+        self,
+        on_look: Callable[[Moment], None],
+        is_load_over: Callable[[], bool],
+        nemesis: Future[None],
+    ) -> None:
+        """Until the time is over; on a busy machine, until every kind of fault had its turn."""
+        ends_s = time.monotonic() + self._plan.seconds
+        while not is_load_over():
+            left_s = max(0.0, ends_s - time.monotonic())
+            if not left_s and nemesis.done():
+                return
+            on_look(self._moment("running", left_s))
+            if self._stop.wait(min(left_s or LOOK_EVERY_S, LOOK_EVERY_S)):
+                return
+
+    def _moment(self, phase: str, left_s: float) -> Moment:
+        operations = len(self._recorder.lines) // 2
+        return Moment(phase, left_s, operations, self._nemesis.active, self._nemesis.hits)
+
+    def _settle(self) -> bool:
+        """Wait for convergence and record the outcome. Return whether final reads can follow."""
+        began_s = time.monotonic()
+        error, disturbed = None, False
+        try:
+            self._target.settle(self._plan.settle_s)
+        except (WaitTimeoutError, NodeStartError) as failure:
+            error = failure.message
+        except StoreError as failure:
+            error, disturbed = failure.message, True
+        seconds = round(time.monotonic() - began_s, 3)
+        is_readable = error is None
+        if is_readable:
+            try:
+                error = self._divergence()
+            except StoreError as failure:
+                error, disturbed = f"the replicas were not compared: {failure.message}", True
+        value = {"settled": error is None, "seconds": seconds}
+        if disturbed:
+            value["disturbed"] = True
+        self._recorder.note(NEMESIS, LineType.INFO, SETTLE, None, value, error=error)
+        return is_readable
+
+    def _divergence(self) -> str | None:
+        """Describe the keys whose replicas differ, or return None if there are none."""
+        keys = self._target.divergent_keys(self._keys())
+        if not keys:
+            return None
+        others = f" and {counted(len(keys) - 1, 'other key')}" if len(keys) > 1 else ""
+        return f"the replicas of {keys[0]}{others} differ"
+
+    def _read_all(self) -> None:
+        """Read every key that was used, from every server."""
+        reader, read = Session(self._plan.clients), Step("read")
+        with closing(self._target.open_store()) as store:
+            for key, node in product(self._keys(), self._target.readers):
+                self._do(store, reader, key, read, node=node, final=True)
+
+
+def _workload_for(plan: Plan, target: Target) -> Workload:
+    workload = WORKLOADS[plan.workload]
+    if workload.needs_siblings and not target.keeps_siblings:
+        raise InvalidRequestError(
+            f"the {workload.name} workload requires a store that keeps siblings"
+        )
+    impossible = [kind for kind in plan.faults if kind not in target.fault_kinds]
+    if impossible:
+        possible = ", ".join(sorted(target.fault_kinds)) or "none"
+        raise InvalidRequestError(
+            f"this target does not support {impossible[0]} faults", hint=f"choose from: {possible}"
+        )
+    return workload

@@ -1,0 +1,122 @@
+"""Credentials and TLS settings, read from the same files as `cqlsh`.
+
+The username and the password each come from the first of these that has one:
+
+1. the URL (username only), `CASSANDRA_USERNAME` and `CASSANDRA_PASSWORD`;
+2. `[PlainTextAuthProvider]` or `[plain_text_auth]` in the credentials file, which is
+   `~/.cassandra/credentials` unless cqlshrc sets `credentials` under `[authentication]`;
+3. `[authentication]` or `[auth_provider]` in `~/.cassandra/cqlshrc`.
+
+A password that is stored next to a different username is never sent.
+
+TLS is on if cqlshrc has `ssl = true` under `[connection]`, or if `SSL_CERTFILE` is set. That
+variable overrides the trusted certificates, which are otherwise `certfile` under `[ssl]` and the
+`[certfiles]` entries of the URL's hosts. `[ssl]` also has `validate`, and `usercert` and `userkey`
+for client authentication. As with `cqlsh`, host names in certificates are not verified.
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+import stat
+from configparser import ConfigParser, SectionProxy
+from configparser import Error as ConfigParserError
+from pathlib import Path
+from shlex import quote
+
+from kvctl.stores.url import StoreUrl, split_server
+from kvctl_node.errors import InvalidRequestError
+
+CREDENTIALS_SECTIONS = ("PlainTextAuthProvider", "plain_text_auth")
+CQLSHRC_SECTIONS = ("authentication", "auth_provider")
+
+
+def login(url: StoreUrl) -> tuple[str, str] | None:
+    """Return the username and password, or None without a username.
+
+    Raise `InvalidRequestError` if a file is malformed or other users can read the credentials file.
+    """
+    user = url.user or os.environ.get("CASSANDRA_USERNAME", "")
+    if user and url.password:
+        return user, url.password
+    stored = [(one.get("username", ""), one.get("password", "")) for one in _login_sections()]
+    user = user or next((name for name, _ in stored if name), "")
+    if not user:
+        return None
+    passwords = (password for name, password in stored if password and name in ("", user))
+    return user, url.password or next(passwords, "")
+
+
+def _login_sections() -> list[SectionProxy]:
+    """Return the sections that can hold a username or password, in order of precedence."""
+    cqlshrc = _read(_cqlshrc_path())
+    default = _cqlshrc_path().with_name("credentials")
+    path = _expanded(cqlshrc.get("authentication", "credentials", fallback=str(default)))
+    credentials = _read(path)
+    sections = [credentials[name] for name in CREDENTIALS_SECTIONS if name in credentials]
+    if sections and path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
+        raise InvalidRequestError(
+            f"{path} is accessible to other users", hint=f"run `chmod 600 {quote(str(path))}`"
+        )
+    return sections + [cqlshrc[name] for name in CQLSHRC_SECTIONS if name in cqlshrc]
+
+
+def tls(url: StoreUrl) -> ssl.SSLContext | None:
+    """Return the TLS context, or None if TLS is off. Raise `InvalidRequestError`."""
+    path = _cqlshrc_path()
+    kept = _read(path)
+    authority = os.environ.get("SSL_CERTFILE", "")
+    try:
+        if not authority and not kept.getboolean("connection", "ssl", fallback=False):
+            return None
+        validates = kept.getboolean("ssl", "validate", fallback=True)
+    except ValueError as error:
+        raise InvalidRequestError(f"{path} is malformed: {error}") from error
+    trusted = [authority] if authority else _certfiles(kept, url)
+    validates = os.environ.get("SSL_VALIDATE", str(validates)).lower() != "false"
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_REQUIRED if validates else ssl.CERT_NONE
+    if validates and not trusted:
+        raise InvalidRequestError(
+            "TLS requires a CA certificate to verify the servers",
+            hint=f"set certfile in the [ssl] section of {path}, or set SSL_CERTFILE",
+        )
+    certificate = kept.get("ssl", "usercert", fallback="")
+    try:
+        for certfile in trusted:
+            context.load_verify_locations(_expanded(certfile))
+        if certificate:
+            key = kept.get("ssl", "userkey", fallback="") or certificate
+            context.load_cert_chain(_expanded(certificate), _expanded(key))
+    except OSError as error:  # SSLError is one, too
+        raise InvalidRequestError(f"cannot load a TLS certificate: {error}") from error
+    return context
+
+
+def _certfiles(cqlshrc: ConfigParser, url: StoreUrl) -> list[str]:
+    """Return the certificate files that cqlshrc trusts for the hosts of `url`."""
+    options = [("certfiles", split_server(server)[0]) for server in url.servers]
+    options.append(("ssl", "certfile"))
+    return [path for section, name in options if (path := cqlshrc.get(section, name, fallback=""))]
+
+
+def _cqlshrc_path() -> Path:
+    return Path.home() / ".cassandra" / "cqlshrc"
+
+
+def _expanded(path: str) -> Path:
+    """Expand `~`. Unlike `Path.expanduser`, leave an unknown `~user` as it is."""
+    return Path(os.path.expanduser(path))  # noqa: PTH111
+
+
+def _read(path: Path) -> ConfigParser:
+    """A file of `cqlsh`; empty if there is none."""
+    kept = ConfigParser(interpolation=None)
+    try:
+        kept.read(path, encoding="utf-8")
+    except (ConfigParserError, UnicodeDecodeError):
+        # `from None`: the error has the line, which may be a password.
+        raise InvalidRequestError(f"{path} is malformed") from None
+    return kept

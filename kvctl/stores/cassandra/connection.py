@@ -1,0 +1,227 @@
+"""The driver's session with the servers, which all stores of a target share, and its failures.
+
+Opening one takes longer than a thousand requests, and it carries as many as are wanted.
+
+The driver's client timeout bypasses the retry policy, so only speculative execution gets a request
+past a coordinator that hangs. Writes carry a client timestamp, which makes a duplicate harmless.
+
+`Unavailable` means that nothing was stored, whereas a write that timed out may have been applied.
+Batches, counters and transactions, whose timeouts mean something else, are not used here
+(https://github.com/apache/cassandra/blob/trunk/doc/native_protocol_v5.spec, section 8).
+"""
+
+from __future__ import annotations
+
+import logging
+import random
+from collections.abc import Sequence
+from typing import Any
+
+from cassandra import (
+    AuthenticationFailed,
+    DriverException,
+    InvalidRequest,
+    OperationTimedOut,
+    Timeout,
+    Unauthorized,
+    Unavailable,
+    UnresolvableContactPoints,
+)
+from cassandra.auth import PlainTextAuthProvider
+from cassandra.cluster import (
+    EXEC_PROFILE_DEFAULT,
+    Cluster,
+    ExecutionProfile,
+    NoHostAvailable,
+    Session,
+)
+from cassandra.connection import ConnectionException
+from cassandra.policies import (
+    ConstantReconnectionPolicy,
+    ConstantSpeculativeExecutionPolicy,
+    DCAwareRoundRobinPolicy,
+    RetryPolicy,
+    TokenAwarePolicy,
+)
+from cassandra.protocol import ErrorMessage, IsBootstrappingErrorMessage, OverloadedErrorMessage
+from cassandra.query import tuple_factory
+
+from kvctl.stores.cassandra.auth import login, tls
+from kvctl.stores.target import Asked
+from kvctl.stores.url import StoreUrl, split_server
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
+
+CONNECT_TIMEOUT_S = 10.0
+REQUEST_TIMEOUT_S = 10.0
+"""Longer than the servers' own limits, so that they can say what became of a write."""
+SCHEMA_TIMEOUT_S = 60.0
+RECONNECT_S = 1.0
+SPECULATION_DELAY_S = 0.5
+"""Time without a response after which an idempotent request is also sent to the next node."""
+SPECULATIVE_EXECUTIONS = 2
+DRIVER_ERRORS = (NoHostAvailable, DriverException, ErrorMessage, ConnectionException)
+"""The exceptions of a failed request, which have no common base class."""
+
+logging.getLogger("cassandra").addHandler(logging.NullHandler())  # what matters is an error here
+
+
+def connected(url: StoreUrl, asked: Asked) -> Session:
+    """A session; its `cluster` is closed with it. Raises `UnavailableError`."""
+    cluster = _cluster(url, asked)
+    try:
+        return cluster.connect()
+    except (*DRIVER_ERRORS, OSError) as error:
+        cluster.shutdown()
+        centers = {host.datacenter for host in cluster.metadata.all_hosts()} - {None}
+        if asked.dc and centers and asked.dc not in centers:
+            there = ", ".join(sorted(centers))
+            raise InvalidRequestError(
+                f"unknown data center {asked.dc!r}", hint=f"choose one of: {there}"
+            ) from error
+        raise unreachable(error) from error
+
+
+def _cluster(url: StoreUrl, asked: Asked) -> Cluster:
+    """The servers as the driver knows them before it connects."""
+    known = login(url)
+    places = [split_server(server) for server in url.servers]
+    timeout_s = asked.timeout_s or REQUEST_TIMEOUT_S
+    profile = ExecutionProfile(
+        load_balancing_policy=any_replica(asked.dc or ""),
+        retry_policy=OnAnotherServer(),
+        request_timeout=timeout_s,
+        speculative_execution_policy=ConstantSpeculativeExecutionPolicy(
+            min(SPECULATION_DELAY_S, timeout_s / (SPECULATIVE_EXECUTIONS + 1)),
+            SPECULATIVE_EXECUTIONS,
+        ),
+        row_factory=tuple_factory,
+    )
+    try:
+        return Cluster(
+            places,
+            port=places[0][1],
+            auth_provider=PlainTextAuthProvider(*known) if known else None,
+            ssl_context=tls(url),
+            connect_timeout=CONNECT_TIMEOUT_S,
+            control_connection_timeout=CONNECT_TIMEOUT_S,
+            reconnection_policy=ConstantReconnectionPolicy(RECONNECT_S, max_attempts=None),
+            execution_profiles={EXEC_PROFILE_DEFAULT: profile},
+        )
+    except UnresolvableContactPoints as error:
+        hosts = ", ".join(host for host, _ in places)
+        raise UnavailableError(f"cannot resolve {hosts}") from error
+
+
+class RandomReplicaPolicy(TokenAwarePolicy):  # type: ignore[misc]  # the driver has no types
+    """Route a request to the key's replicas in random order, then to the other local nodes.
+
+    Always starting at the first replica would hide stale data on the others. The driver's
+    `shuffle_replicas` shuffles a list that all requests share, so a plan that is still in use can
+    repeat one replica and skip another.
+    """
+
+    def make_query_plan(self, working_keyspace: str | None = None, query: Any = None) -> Any:
+        # Not a generator: retries and speculative executions advance it from different threads.
+        hosts = list(self._child_policy.make_query_plan(working_keyspace, query))
+        key = None if query is None else query.routing_key
+        if key is None or not query.keyspace:
+            return iter(hosts)
+        replicas = set(self._cluster_metadata.get_replicas(query.keyspace, key))
+        random.shuffle(hosts)
+        return iter(sorted(hosts, key=replicas.__contains__, reverse=True))
+
+
+def any_replica(dc: str) -> RandomReplicaPolicy:
+    """Return the routing policy for a data center, or for that of the contact point if empty."""
+    return RandomReplicaPolicy(DCAwareRoundRobinPolicy(dc))
+
+
+def carry_out(session: Session, statements: Sequence[str]) -> None:
+    """Change the schema, and wait until all servers know it. Raises `StoreError`."""
+    for statement in statements:
+        future: Any = session.execute_async(statement, timeout=SCHEMA_TIMEOUT_S)
+        answer_of(future, writes=True)
+        if not future.is_schema_agreed:
+            raise IndeterminateError(
+                f"the schema change has not reached all servers yet: {statement}",
+                hint="try again in a minute",
+            )
+
+
+def answer_of(future: Any, *, writes: bool) -> Any:
+    """Raises `StoreError`."""
+    try:
+        return future.result()
+    except DRIVER_ERRORS as error:
+        raise failure_of(error, future, writes=writes) from error
+
+
+# ------------------------------------------------------------------ failures
+
+
+LOGIN_HINT = "see `kvctl help cassandra` for how to set the username and password"
+_NOTHING_DONE = (OverloadedErrorMessage, IsBootstrappingErrorMessage)
+
+
+class OnAnotherServer(RetryPolicy):  # type: ignore[misc]  # the driver has no types
+    """Repeats a request once after a time-out, and on every server after a lost connection."""
+
+    def on_read_timeout(self, *_: Any, retry_num: int, **more: Any) -> Any:
+        return (self.RETHROW if retry_num else self.RETRY_NEXT_HOST), None
+
+    def on_write_timeout(self, *_: Any, retry_num: int, **more: Any) -> Any:
+        return (self.RETHROW if retry_num else self.RETRY_NEXT_HOST), None
+
+    def on_unavailable(self, *_: Any, **more: Any) -> Any:
+        return self.RETHROW, None
+
+    def on_request_error(self, *_: Any, **more: Any) -> Any:
+        return self.RETRY_NEXT_HOST, None
+
+
+def failure_of(error: Exception, future: Any, *, writes: bool) -> StoreError:
+    """Translate a driver error. For a write, `future` shows which nodes received the request."""
+    if isinstance(error, InvalidRequest):
+        return InvalidRequestError(_told(error))
+    if isinstance(error, Unauthorized):
+        return UnavailableError(_told(error), hint=LOGIN_HINT)
+    if not writes or not future.attempted_hosts:
+        return UnavailableError(_told(error))
+    if isinstance(error, Unavailable) and len(future.attempted_hosts) == 1:
+        return UnavailableError(_told(error))
+    if isinstance(error, NoHostAvailable):
+        answers = [error.errors.get(host) for host in future.attempted_hosts]
+        if all(isinstance(answer, _NOTHING_DONE) for answer in answers):
+            return UnavailableError(_told(error))
+    return IndeterminateError(_told(error))
+
+
+def unreachable(error: Any) -> UnavailableError:
+    """The error if no session could be opened."""
+    reasons = list((getattr(error, "errors", None) and error.errors.values()) or [error])
+    refused = any(isinstance(reason, AuthenticationFailed) for reason in reasons)
+    return UnavailableError(_told(error), hint=LOGIN_HINT if refused else "")
+
+
+def _told(error: Any) -> str:
+    """What went wrong, as a sentence. The driver's own words are for programmers."""
+    if isinstance(error, Unavailable):
+        return (
+            f"not enough replicas are up ({error.required_replicas} required, "
+            f"{error.alive_replicas} alive)"
+        )
+    if isinstance(error, Timeout):
+        return (
+            f"timed out waiting for replicas ({error.required_responses} required, "
+            f"{error.received_responses} responded)"
+        )
+    if isinstance(error, OperationTimedOut):
+        return "timed out waiting for a server to respond"
+    if isinstance(error, NoHostAvailable):
+        if not error.errors:
+            return "no server is reachable"
+        server, reason = next(iter(error.errors.items()))
+        return f"{getattr(server, 'endpoint', server)} is unavailable: {_told(reason)}"
+    said = str(getattr(error, "summary_msg", "") or error)
+    _, quoted, message = said.partition('message="')
+    return (message.removesuffix('"') if quoted else said).rstrip(".")

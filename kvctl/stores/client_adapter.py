@@ -1,0 +1,223 @@
+"""Another store, with the methods of kvctl's client that `bench`, `load` and `dump` use.
+
+Most stores handle one request at a time, so requests are sent from threads with one connection
+each. The next batch uses the same connections: opening one to a Redis cluster takes 30 ms of
+processor time. Callbacks run in the thread that submits, as with `kvctl.client.Batch`.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from math import ceil
+from queue import SimpleQueue
+from threading import Thread
+from typing import TYPE_CHECKING, Any, cast
+
+from kvctl.client.batch import usual_in_flight
+from kvctl.stores.base import Reading, Record, Request, Store, bytes_of, name_of
+from kvctl.stores.registry import target_at
+from kvctl.stores.target import USUAL, Asked, Target
+from kvctl_node.errors import StoreError
+from kvctl_node.protocol.client_messages import GetDone
+
+if TYPE_CHECKING:
+    from kvctl.client import Client
+
+NO_VALUE = "{} of a non-string type, such as a list or hash"
+EXPIRY = "the expiry time of {}"
+"""What a record cannot have."""
+
+THREADS_MAX = 64
+"""More threads would only wait for each other."""
+
+
+def _text(key: str | bytes) -> str:
+    return name_of(key) if isinstance(key, bytes) else key
+
+
+class StorePending:
+    """A request under way, like `kvctl.client.Pending`."""
+
+    def __init__(self, request: Request, on_done: Callable[[Any], None] | None) -> None:
+        self.request = request
+        self.key = bytes_of(request.key)
+        self.on_done = on_done
+        self.error: StoreError | None = None
+        self.values: tuple[bytes | None, ...] = ()
+        """What a read has found."""
+        self.reply: GetDone | None = None
+        self.started_at = time.monotonic()
+        self.finished_at = 0.0
+
+    def on_answer(self, done: Callable[[StorePending], None], answer: Reading | StoreError) -> None:
+        """Keep the answer or error."""
+        if isinstance(answer, StoreError):
+            self.error = answer
+        elif self.request.reads:
+            self.values = answer.values
+            self.reply = GetDone(0, (self.values[0] if self.values else None) or b"", "", ())
+        self.finished_at = time.monotonic()
+        done(self)
+
+    def result(self) -> Record:
+        return Record(self.key, self.values)
+
+    def answered(self) -> None:
+        """Raises the error of the request. Call it only after the batch."""
+        if self.error is not None:
+            raise self.error
+
+
+class StoreBatch:
+    """Keeps up to `in_flight` requests under way. Requests for one key keep their order."""
+
+    def __init__(
+        self, client: StoreClient, in_flight: int, on_done: Callable[[Any], None] | None
+    ) -> None:
+        self._in_flight = in_flight
+        self._on_done = on_done
+        self._outstanding = 0
+        self._is_abandoned = False
+        self._done: SimpleQueue[StorePending | BaseException] = SimpleQueue()
+        self._waiting: list[SimpleQueue[StorePending | None]] = []
+        self._threads: list[Thread] = []
+        threads = ceil(in_flight / client.target.requests_per_store)
+        for _ in range(min(threads, THREADS_MAX)):
+            waiting: SimpleQueue[StorePending | None] = SimpleQueue()
+            thread = Thread(target=self._work, args=(client, waiting), daemon=True)
+            self._waiting.append(waiting)
+            self._threads.append(thread)
+            thread.start()
+
+    def put(self, key: str | bytes, value: bytes, **options: Any) -> StorePending:
+        """Submit a write; blocks while the batch is full. Of the options only `on_done` matters."""
+        return self._submit(Request(_text(key), value), options.get("on_done"))
+
+    def delete(self, key: str | bytes, **options: Any) -> StorePending:
+        return self._submit(Request(_text(key)), options.get("on_done"))
+
+    def get(self, key: str | bytes, **options: Any) -> StorePending:
+        return self._submit(Request(_text(key), reads=True), options.get("on_done"))
+
+    def put_all(self, pairs: Iterable[tuple[bytes, bytes]], **options: Any) -> None:
+        for key, value in pairs:
+            self.put(key, value, **options)
+
+    def get_all(self, keys: Iterable[bytes], **options: Any) -> None:
+        for key in keys:
+            self.get(key, **options)
+
+    def __enter__(self) -> StoreBatch:
+        return self
+
+    def __exit__(self, kind: object, error: object, trace: object) -> None:
+        self._is_abandoned = error is not None
+        try:
+            while self._outstanding and error is None:
+                self._finish_one()
+        finally:
+            for waiting in self._waiting:
+                waiting.put(None)
+            for thread in self._threads:
+                thread.join()
+
+    def _submit(self, request: Request, on_done: Callable[[Any], None] | None) -> StorePending:
+        while self._outstanding >= self._in_flight:
+            self._finish_one()
+        pending = StorePending(request, on_done or self._on_done)
+        self._outstanding += 1
+        self._waiting[hash(pending.key) % len(self._waiting)].put(pending)
+        return pending
+
+    def _finish_one(self) -> None:
+        done = self._done.get()
+        if isinstance(done, BaseException):
+            raise done
+        self._outstanding -= 1
+        if done.on_done is not None:
+            done.on_done(done)
+
+    def _work(self, client: StoreClient, waiting: SimpleQueue[StorePending | None]) -> None:
+        try:
+            with client.lent_store() as store:
+                while (pending := waiting.get()) is not None and not self._is_abandoned:
+                    store.begin(pending.request, partial(pending.on_answer, self._done.put))
+        except BaseException as error:  # noqa: BLE001 - the top of the thread; raised by the batch
+            self._done.put(error)
+
+
+class StoreClient:
+    """A client of another store; a context manager."""
+
+    def __init__(self, target: Target) -> None:
+        self.target = target
+        self._idle: list[Store] = []
+        self.left_out: Counter[str] = Counter()
+        """What the last `scan` left out, as above, and the number of keys that it concerns."""
+
+    def __enter__(self) -> StoreClient:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        while self._idle:
+            self._idle.pop().close()
+        self.target.close()
+
+    @contextmanager
+    def lent_store(self) -> Iterator[Store]:
+        """An open connection that nobody uses, for one thread."""
+        try:
+            store = self._idle.pop()
+        except IndexError:
+            store = self.target.open_store()
+        try:
+            yield store
+        finally:
+            self._idle.append(store)
+
+    def batch(
+        self,
+        in_flight: int | None = None,
+        *,
+        ordered: bool = False,
+        on_done: Callable[[Any], None] | None = None,
+    ) -> StoreBatch:
+        """A batch of concurrent requests, always `ordered`."""
+        return StoreBatch(self, in_flight or self.usual_in_flight, on_done)
+
+    @property
+    def usual_in_flight(self) -> int:
+        """As many as for a cluster of one node: how many servers there are is not known."""
+        return usual_in_flight(1)
+
+    def scan(
+        self, prefix: str | bytes = "", *, keys_only: bool = False, r: int | None = None
+    ) -> Iterator[Record]:
+        """The keys with a prefix, and their values; `left_out` counts what a record cannot have."""
+        text = _text(prefix)
+        self.left_out.clear()
+        with self.lent_store() as store:
+            if keys_only:
+                yield from (Record(key, ()) for key in store.keys(text))
+                return
+            for record in store.records(text):
+                if record.values is None:
+                    self.left_out[NO_VALUE] += 1
+                    continue
+                if record.expires:
+                    self.left_out[EXPIRY] += 1
+                yield record
+
+    def describe(self) -> Target:
+        """It has the quorum of its requests, and no map."""
+        return self.target
+
+
+def connect_to(url: str, asked: Asked = USUAL) -> Client:
+    """A client of the store at a URL, with the methods above only. Raises the errors of
+    `target_at`."""
+    return cast("Client", StoreClient(target_at(url, asked)))

@@ -1,0 +1,120 @@
+"""A cluster of kvctl as a target."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+
+from kvctl.check.guarantees import Guarantee
+from kvctl.client import Client
+from kvctl.cluster.config.explain import explain
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.models import STOPPED
+from kvctl.errors import UndecidedError, WaitTimeoutError
+from kvctl.stores.base import UNSEEN, Reading, Store
+from kvctl.stores.fault_schedule import FaultKind, PlannedFault
+from kvctl.stores.native_faults import Newcomers, course_of
+from kvctl.stores.target import IF_QUORUMS_MEET, IN_THE_END, Course, Target
+from kvctl_node.config import ClusterConfig
+
+REQUEST_TIMEOUT_S = 2.0
+"""Short, so that a client does not wait long for a paused node."""
+ALWAYS = IN_THE_END | {Guarantee.SIBLINGS}
+"""Guarantees that hold with any quorum."""
+
+
+class KvctlStore(Store):
+    """One client of the cluster."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+
+    def read(self, key: str, *, node: str | None = None) -> Reading:
+        found = self._client.get(key, r=None if node is None else 1, via=node)
+        self.asked, self.answered = found.coordinator, tuple(found.replied)
+        return Reading(found.values, found.context)
+
+    def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
+        blind = over is UNSEEN
+        context = None if over is None or blind else over.context
+        if value is None:
+            done = self._client.delete(key, context=context, blind=blind)
+        else:
+            done = self._client.put(key, value, context=context, blind=blind)
+        self.asked, self.answered = done.coordinator, done.acked
+
+    def keys(self, prefix: str) -> Iterator[bytes]:
+        return (result.key for result in self._client.scan(prefix, keys_only=True))
+
+    def close(self) -> None:
+        self._client.close()
+
+
+class KvctlCluster(Target):
+    """A running cluster. It is neither started nor stopped here."""
+
+    keeps_siblings = True
+    fault_kinds = frozenset(FaultKind)
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        config = cluster.config
+        self.nodes = config.names
+        self.readers = self.nodes
+        self.promised = promises_of(config)
+        self._newcomers = Newcomers(cluster.members)
+
+    def open_store(self) -> Store:
+        return KvctlStore(self._cluster.client(timeout_s=REQUEST_TIMEOUT_S, remember=0))
+
+    def course_of(self, fault: PlannedFault) -> Course:
+        if fault.kind is FaultKind.TOPOLOGY:
+            return self._newcomers.course()
+        return course_of(self._cluster, fault)
+
+    def settle(self, timeout_s: float) -> None:
+        self._refuse_stopped()
+        began_s = time.monotonic()
+        self._cluster.timeout_s = timeout_s
+        self._cluster.start()
+        self._newcomers.send_away(timeout_s)
+        left_s = max(1.0, began_s + timeout_s - time.monotonic())
+        try:
+            self._cluster.wait("converged", timeout_s=left_s)
+        except WaitTimeoutError as error:
+            if others := self._cluster.faults():
+                raise UndecidedError(
+                    f"fault {others[0].id} ({others[0].kind}) was injected outside this run and is "
+                    f"still active; {error.message}"
+                ) from error
+            raise
+
+    def check_answers(self) -> None:
+        """Raises `ClusterUnreachableError` if no node runs, `UndecidedError` if one is stopped."""
+        with self._cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
+            client.describe()
+        self._refuse_stopped()
+
+    def _refuse_stopped(self) -> None:
+        """A node that somebody stopped is not ours to start, and what it holds cannot be judged."""
+        stopped = [one.id for one in self._cluster.status().nodes if one.state == STOPPED]
+        if stopped:
+            raise UndecidedError(
+                f"the final reads require every node, but {', '.join(stopped)} "
+                f"{'is' if len(stopped) == 1 else 'are'} stopped",
+                hint=f"run `kvctl start {' '.join(stopped)}`, then repeat the check",
+            )
+
+
+def promises_of(config: ClusterConfig) -> frozenset[Guarantee]:
+    """The guarantees of a configuration, by the rules of `kvctl config explain`.
+
+    At the level `local`, R and W do not matter. While no node of its data center can answer, a
+    client goes on in another one, where its last writes may not have arrived.
+    """
+    if config.replicas and config.level == "local":
+        return ALWAYS
+    holds = {one.name for one in explain(config.quorum).guarantees if one.holds}
+    if "read_your_writes" in holds:
+        return ALWAYS | IF_QUORUMS_MEET
+    return ALWAYS

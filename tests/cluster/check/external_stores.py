@@ -1,0 +1,168 @@
+"""Clusters of etcd and Redis for tests: real servers on free ports, ended with the test."""
+
+from __future__ import annotations
+
+import shutil
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import psutil
+
+from tests.ports import free_ports
+
+START_TIMEOUT_S = 30.0
+
+
+@contextmanager
+def servers_in(
+    directory: Path, commands: Sequence[Sequence[str]]
+) -> Iterator[dict[Path, subprocess.Popen[bytes]]]:
+    """Processes that work in a directory, by their log; whoever works there at the end is ended."""
+    servers = {}
+    for number, command in enumerate(commands):
+        place = directory / f"server{number}"
+        place.mkdir(parents=True)
+        with (place / "log").open("wb") as log:
+            servers[place / "log"] = subprocess.Popen(
+                command, cwd=place, stdout=log, stderr=log, start_new_session=True
+            )
+    try:
+        yield servers
+    finally:
+        for process in working_in(directory):
+            process.kill()
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def working_in(directory: Path) -> Iterator[psutil.Process]:
+    """Who works there. Servers that a fault started again are no children of ours."""
+    for process in psutil.process_iter(["cwd"]):
+        if (process.info["cwd"] or "").startswith(str(directory)):
+            yield process
+
+
+def wait_until(condition: Callable[[], bool], timeout_s: float = START_TIMEOUT_S) -> None:
+    """With a deadline."""
+    give_up_s = time.monotonic() + timeout_s
+    while not condition():
+        assert time.monotonic() < give_up_s, "the servers did not come up"
+        time.sleep(0.05)
+
+
+def listens(host: str, port: int) -> bool:
+    """Whether somebody takes connections there."""
+    try:
+        socket.create_connection((host, port)).close()
+    except OSError:
+        return False
+    return True
+
+
+@contextmanager
+def redis_server(directory: Path, options: str = "") -> Iterator[str]:
+    """The URL of a single server."""
+    [port] = free_ports(1)
+    command = f"redis-server --port {port} --bind 127.0.0.1 {options} --save"
+    with servers_in(directory, [command.split()]):
+        wait_until(lambda: listens("127.0.0.1", port))
+        yield f"redis://127.0.0.1:{port}"
+
+
+@contextmanager
+def etcd_cluster(directory: Path, members: int = 3) -> Iterator[str]:
+    """Its URL for `--target`."""
+    ports = free_ports(2 * members)
+    clients, peers = ports[:members], ports[members:]
+    everybody = ",".join(f"m{n}=http://127.0.0.1:{port}" for n, port in enumerate(peers))
+    commands = [
+        [
+            "etcd",
+            f"--name=m{number}",
+            "--data-dir=data",
+            f"--listen-client-urls=http://127.0.0.1:{client}",
+            f"--advertise-client-urls=http://127.0.0.1:{client}",
+            f"--listen-peer-urls=http://127.0.0.1:{peer}",
+            f"--initial-advertise-peer-urls=http://127.0.0.1:{peer}",
+            f"--initial-cluster={everybody}",
+        ]
+        for number, (client, peer) in enumerate(zip(clients, peers, strict=True))
+    ]
+    from kvctl.stores.etcd import ask
+    from kvctl.stores.url import parse_url
+    from kvctl_node.errors import UnavailableError
+
+    url = "etcd://" + ",".join(f"127.0.0.1:{port}" for port in clients)
+
+    def is_up(port: int) -> bool:
+        try:
+            status = ask(f"127.0.0.1:{port}", "maintenance/status", {}, parse_url(url))
+            return "leader" in status
+        except UnavailableError:
+            return False
+
+    with servers_in(directory, commands):
+        wait_until(lambda: all(map(is_up, clients)))
+        yield url
+
+
+@contextmanager
+def redis_cluster(directory: Path, masters: int = 3) -> Iterator[str]:
+    """Its URL for `--target`; a master is replaced half a second after it was seen last.
+
+    The first servers, by port, are the masters, and the others follow them in the same order.
+    """
+    ports = free_ports(4 * masters)
+    clients, buses = sorted(ports[: 2 * masters]), ports[2 * masters :]
+    commands = [
+        f"redis-server --port {client} --cluster-port {bus} --bind 127.0.0.1 --cluster-enabled yes "
+        "--cluster-node-timeout 500 --appendonly yes --appendfsync no --save "
+        "--cluster-replica-validity-factor 0 --set-proc-title no "
+        "--repl-diskless-sync-delay 0".split()
+        for client, bus in zip(clients, buses, strict=True)
+    ]
+    with servers_in(directory, commands):
+        _join(clients, buses)
+        yield f"redis://127.0.0.1:{clients[0]}"
+
+
+def _join(ports: Sequence[int], buses: Sequence[int]) -> None:
+    """Make one cluster of servers that know nobody yet."""
+    from redis import Redis
+    from redis.exceptions import RedisError
+
+    servers = [Redis(port=port) for port in ports]
+    masters, replicas = servers[: len(servers) // 2], servers[len(servers) // 2 :]
+
+    def answers(server: Redis) -> bool:
+        try:
+            return bool(server.ping())
+        except RedisError:
+            return False
+
+    def knows_all(server: Redis) -> bool:
+        return int(server.cluster("INFO")["cluster_known_nodes"]) == len(servers)
+
+    wait_until(lambda: all(map(answers, servers)))
+    share = 16384 // len(masters) + 1
+    for number, server in enumerate(servers):
+        server.execute_command("CLUSTER SET-CONFIG-EPOCH", number + 1)
+        if number:
+            server.execute_command("CLUSTER MEET", "127.0.0.1", ports[0], buses[0])
+        if server in masters:
+            last = min(16383, (number + 1) * share - 1)
+            server.execute_command("CLUSTER ADDSLOTSRANGE", number * share, last)
+    wait_until(lambda: all(map(knows_all, servers)))
+    for master, replica in zip(masters, replicas, strict=True):
+        replica.execute_command("CLUSTER REPLICATE", master.execute_command("CLUSTER MYID"))
+
+    def is_ready(server: Redis) -> bool:
+        is_linked = server.info("replication").get("master_link_status", "up") == "up"
+        return is_linked and server.cluster("INFO")["cluster_state"] == "ok"
+
+    wait_until(lambda: all(map(is_ready, servers)))
+    for server in servers:
+        server.close()

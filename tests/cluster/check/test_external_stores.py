@@ -1,0 +1,194 @@
+"""etcd and Redis as targets: they are checked, measured, loaded and dumped like kvctl."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import redis
+
+from kvctl.bench.runner import run_bench
+from kvctl.bench.worker import WorkerOrder
+from kvctl.bench.workload import WorkloadOptions
+from kvctl.check import Guarantee, Result
+from kvctl.harness.options import Plan
+from kvctl.harness.runner import run_check
+from kvctl.stores.client_adapter import connect_to
+from kvctl.stores.fault_schedule import FaultKind
+from kvctl.stores.registry import target_at
+from kvctl_node.errors import UnavailableError
+from tests.cli.cli_run import Command
+from tests.cluster.check.external_stores import etcd_cluster, free_ports, redis_server, wait_until
+
+ETCD = pytest.mark.skipif(not shutil.which("etcd"), reason="there is no etcd here")
+REDIS = pytest.mark.skipif(not shutil.which("redis-server"), reason="there is no Redis here")
+
+
+@pytest.fixture(scope="module")
+def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The URL of a cluster that the tests share."""
+    with etcd_cluster(tmp_path_factory.mktemp("stores") / "etcd") as url:
+        yield url
+
+
+def answers(url: str) -> bool:
+    try:
+        return bool(target_at(url))
+    except UnavailableError:
+        return False
+
+
+@ETCD
+def test_etcd_is_linearizable_while_members_are_killed(etcd: str, tmp_path: Path) -> None:
+    plan = Plan(
+        workload="append",
+        seed=1,
+        seconds=4,
+        clients=4,
+        rate_hz=300,
+        faults=(FaultKind.KILL, FaultKind.PAUSE),
+        target=etcd,
+    )
+    verdict = run_check(plan, out=tmp_path / "run").verdict
+    assert verdict.result is Result.VALID, verdict.why
+    assert Guarantee.LINEARIZABILITY in verdict.promised
+    assert verdict.operations["ok"] > 50
+
+
+@REDIS
+def test_a_single_redis_that_nobody_breaks_is_valid(tmp_path: Path) -> None:
+    with redis_server(tmp_path / "redis") as url:
+        plan = Plan(workload="counter", seed=1, seconds=1, target=url)
+        assert run_check(plan).verdict.result is Result.VALID
+
+
+@REDIS
+def test_a_redis_that_hides_how_it_was_started_is_not_killed(tmp_path: Path) -> None:
+    """It would never come back. A title instead of the command line is Redis' default."""
+    with redis_server(tmp_path / "redis") as url:
+        plan = Plan(workload="register", seed=1, seconds=1, faults=(FaultKind.KILL,), target=url)
+        verdict = run_check(plan, out=tmp_path / "run").verdict
+        assert answers(url)
+    assert verdict.result is Result.UNKNOWN
+    assert "cannot read the original command line" in verdict.why
+
+
+@pytest.fixture(params=[pytest.param("etcd", marks=ETCD), pytest.param("redis", marks=REDIS)])
+def url(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
+    """Of each store in turn."""
+    if request.param == "etcd":
+        yield request.getfixturevalue("etcd")
+        return
+    with redis_server(tmp_path / "redis") as url:
+        yield url
+
+
+def test_what_is_dumped_can_be_loaded_into_another_store_and_back(
+    url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr("kvctl.stores.etcd.KEYS_PER_PAGE", 50)
+    kvctl_command = Command(monkeypatch)
+    lines = [{"key": f"a*[{number:04}", "value": "é", "enc": "utf-8"} for number in range(120)]
+    lines += [{"key": "a*[binary", "value": "/w==", "enc": "base64"}]
+    lines += [{"key_base64": "YSpb/wA=", "value": "x", "enc": "utf-8"}]
+    records = tmp_path / "records.jsonl"
+    records.write_text("".join(json.dumps(line) + "\n" for line in [*lines, *lines]))
+    assert kvctl_command("load", str(records), "--target", url).code == 0
+    assert kvctl_command("load", "--target", url, stdin=b'{"key":"b","value":"x"}').code == 0
+    dumped = kvctl_command("dump", "a*[", "--sort", "--target", url)
+    assert dumped.lines == lines
+    torn = b'{"key":"torn","siblings":[{"value":"x"},{"value":"y"}]}'
+    refused = kvctl_command("load", "--target", url, stdin=torn)
+    assert refused.code == 1
+    assert "siblings" in refused.stderr
+
+
+def test_another_store_is_measured_by_the_same_load_and_left_as_it_was(url: str) -> None:
+    options = WorkloadOptions(workload="mixed", seconds=0.3, in_flight=8, keys=50)
+    report = run_bench(WorkerOrder(options, target=url), clients=2)
+    assert report.ops > 0
+    assert (report.errors, report.removed) == (0, 100)
+    with connect_to(url) as client:
+        assert not list(client.scan("bench/"))
+
+
+def test_a_check_deletes_its_own_keys_and_no_others(url: str) -> None:
+    with connect_to(url) as client:
+        with client.batch() as batch:
+            batch.put("check-mine", b"1")
+        verdict = run_check(Plan(workload="set", seed=1, seconds=0.5, target=url)).verdict
+        assert verdict.result is Result.VALID, verdict.why
+        assert [record.key for record in client.scan("check-")] == [b"check-mine"]
+
+
+LOCKED = "--requirepass s3cr:t --maxmemory 3mb --maxmemory-policy noeviction"
+
+
+@REDIS
+def test_a_redis_cluster_of_one_server_is_a_target(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    [bus] = free_ports(1)
+    alone = f"--cluster-enabled yes --cluster-port {bus}"
+    with redis_server(tmp_path / "redis", alone) as server:
+        url = f"{server}/0"
+        kvctl_command = Command(monkeypatch)
+        refused = kvctl_command("load", "--target", url, stdin=b'{"key":"a","value":"1"}')
+        assert (refused.code, "internal error" in refused.stderr) == (1, False)  # it has no slots
+        with redis.from_url(url) as client:
+            client.execute_command("CLUSTER ADDSLOTSRANGE", 0, 16383)
+            wait_until(lambda: client.cluster("INFO")["cluster_state"] == "ok")
+        assert kvctl_command("load", "--target", url, stdin=b'{"key":"a","value":"1"}').code == 0
+        assert [one["key"] for one in kvctl_command("dump", "--target", url).lines] == ["a"]
+
+
+@REDIS
+def test_what_a_dump_of_redis_lacks_is_told(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    with redis_server(tmp_path / "redis", LOCKED) as server:
+        url = server.replace("//", "//default:s3cr%3At@") + "/1"
+        with redis.from_url(url) as client:
+            client.mset({"a": 1, b"\xff": 1})
+            client.set("brief", 1, ex=1000)
+            client.rpush("list", 1)
+        dumped = Command(monkeypatch)("dump", "--sort", "--target", url)
+    keys = [next(iter(one.values())) for one in dumped.lines]
+    assert (dumped.code, keys) == (1, ["a", "brief", "/w=="])
+    for told in (
+        "the expiry time of 1 key",
+        "1 key of a non-string type",
+    ):
+        assert told in dumped.stderr
+
+
+@REDIS
+def test_what_redis_refuses_was_not_stored(tmp_path: Path) -> None:
+    with redis_server(tmp_path / "redis", LOCKED) as server:
+        url = server.replace("//", "//:s3cr:t@")
+        with pytest.raises(UnavailableError) as caught:
+            target_at(server)
+        assert "REDISCLI_AUTH" in caught.value.hint
+        store = target_at(url).open_store()
+        store.write("a", b"1")
+        with pytest.raises(UnavailableError, match="maxmemory"):
+            for number in range(40):
+                store.write(f"full{number}", bytes(100_000))
+    wait_until(lambda: not answers(url))
+    with pytest.raises(UnavailableError, match="refused"):
+        store.write("a", b"2")
+
+
+@ETCD
+def test_what_etcd_refuses_was_not_stored(tmp_path: Path) -> None:
+    with etcd_cluster(tmp_path / "etcd", members=1) as url:
+        store = target_at(url).open_store()
+        with pytest.raises(UnavailableError, match=r"too large|larger than max"):
+            store.write("large", bytes(3_000_000))
+        assert store.read("large").values == ()
+    wait_until(lambda: not answers(url))
+    with pytest.raises(UnavailableError, match="refused"):
+        store.write("a", b"1")

@@ -1,0 +1,81 @@
+"""What `kvctl check` is worth: nodes with a bug are found out.
+
+The bugs are plausible ones, and each breaks a promise only while something else is broken, too. So
+that seconds are enough, that is broken on purpose: messages of one kind, on one link.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from kvctl.check import Guarantee, Result
+from kvctl.check.verdict import Verdict
+from kvctl.cluster.manager import Cluster
+from kvctl.harness.options import Plan
+from kvctl.harness.runner import run_check
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, TimingConfig
+from tests.cluster.check.mutant_nodes import (
+    hints_are_deleted_when_sent,
+    plant,
+    reads_ask_one_replica,
+)
+
+KEYS = 40
+HINTS_LOST = 10
+"""At most, of about 20: each node is home to half of the keys."""
+QUICK = TimingConfig(
+    gossip_interval_ms=250, link_dead_after_ms=750, suspect_after_ms=1500, handoff_interval_ms=250
+)
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Evidence goes there."""
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path / "home"))
+
+
+def quick_cluster(nodes: int, quorum: QuorumConfig) -> Cluster:
+    specs = tuple(NodeSpec(f"n{number}") for number in range(1, nodes + 1))
+    return Cluster(config=ClusterConfig(specs, quorum, partitions=16, timing=QUICK))
+
+
+def verdict_on(cluster: Cluster) -> Verdict:
+    plan = Plan(workload="register", seed=1, seconds=1, clients=4, rate_hz=400, keys=KEYS)
+    return run_check(plan, cluster=cluster.name, home=cluster.home).verdict
+
+
+def test_a_quorum_that_is_none_shows_as_reads_that_are_not_recent(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plant(reads_ask_one_replica, tmp_path / "hook", monkeypatch)
+    with quick_cluster(3, QuorumConfig(3, 2, 2, "strict")) as cluster:
+        cluster.link("*>n3", loss=1.0, messages="put")
+        verdict = verdict_on(cluster)
+    assert verdict.result is Result.INVALID, verdict.why
+    assert Guarantee.RECENCY in {one.guarantee for one in verdict.violations}
+    assert len(verdict.violations[0].operations) == 2
+
+
+def written_while_its_home_is_gone(cluster: Cluster) -> Verdict:
+    """There is one copy of each key. For those of n1 there is a hint at n2, and some get lost."""
+    cluster.heal()
+    cluster.link("n2>n1", loss=1.0, messages="hint", first=HINTS_LOST)
+    cluster.kill("n1")
+    cluster.wait("seen n1=suspect")
+    return verdict_on(cluster)
+
+
+def test_hints_that_are_lost_on_their_way_are_sent_again_unless_sending_deletes_them(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with quick_cluster(2, QuorumConfig(1, 1, 1)) as cluster:
+        verdict = written_while_its_home_is_gone(cluster)
+        assert verdict.result is Result.VALID, verdict.why
+        assert cluster.faults()[0].hits, "no hint was lost"
+        plant(hints_are_deleted_when_sent, tmp_path / "hook", monkeypatch)
+        cluster.restart("n2")
+        verdict = written_while_its_home_is_gone(cluster)
+    assert verdict.result is Result.INVALID, verdict.why
+    assert verdict.violations[0].guarantee is Guarantee.DURABILITY

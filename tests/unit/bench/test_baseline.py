@@ -1,0 +1,38 @@
+"""The yardstick measures something when the nodes are quiet, and leaves no process behind."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import psutil
+import pytest
+
+from kvctl.bench import baseline
+from kvctl.bench.baseline import Yardstick, await_quiet, measure_echo
+from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.status import NodeSnapshot, StorageStats
+
+
+def test_it_waits_while_a_node_merges_tables_and_not_for_one_that_is_down(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(baseline, "LOOK_EVERY_S", 0.0)
+    busy, idle = (NodeSnapshot(storage=StorageStats(compaction_due=due)) for due in (True, False))
+    down = UnavailableError("n1 does not answer.")
+    client = Mock(**{"status.side_effect": [down, busy, busy, down, idle]})
+    client.describe().members = ("n1", "n2")
+    await_quiet(client)
+    assert client.status.call_count == 5
+
+
+@pytest.mark.slow
+def test_the_yardstick_measures_both_depths_and_leaves_nothing_running() -> None:
+    before = set(psutil.Process().children())
+    measured = measure_echo(seconds=0.1)
+    assert measured.echo_per_s > 0
+    assert measured.echo_ms > 0
+    assert set(psutil.Process().children()) <= before
+
+
+def test_a_run_is_divided_by_what_the_machine_did_before_and_after_it() -> None:
+    assert Yardstick(60_000.0, 0.1).mean_with(Yardstick(40_000.0, 0.3)) == (50_000.0, 0.2)

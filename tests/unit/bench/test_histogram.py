@@ -1,0 +1,35 @@
+"""Percentiles from buckets, against percentiles from all the samples."""
+
+from __future__ import annotations
+
+import math
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvctl.bench.histogram import LEAST_S, LatencyHistogram
+
+SAMPLES = st.lists(st.floats(min_value=LEAST_S, max_value=1e6), min_size=1, max_size=200)
+
+
+@given(SAMPLES, SAMPLES, st.floats(min_value=0.001, max_value=100))
+def test_a_percentile_of_all_clients_is_within_one_percent_of_the_exact_one(
+    one: list[float], other: list[float], percent: float
+) -> None:
+    found = LatencyHistogram()
+    for samples in (one, other):
+        histogram = LatencyHistogram()
+        for sample in samples:
+            histogram.record(sample)
+        found.update(dict(histogram))
+    samples = sorted(one + other)
+    exact = samples[math.ceil(len(samples) * percent / 100) - 1]
+    assert found.percentile_s(percent) == pytest.approx(exact, rel=0.01)
+
+
+def test_no_time_at_all_is_little_and_without_samples_there_is_no_percentile() -> None:
+    histogram = LatencyHistogram()
+    assert histogram.percentile_s(99) is None
+    histogram.record(0.0)
+    assert histogram.percentile_s(99) == pytest.approx(LEAST_S, rel=0.01)

@@ -1,0 +1,126 @@
+"""The workload of a benchmark: it notices every wrong answer, and only those."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from itertools import chain, repeat
+
+import msgspec
+import pytest
+
+from kvctl.bench.workload import WorkloadClient, WorkloadOptions
+from kvctl_node.errors import FailureKind, InvalidRequestError, ProtocolError
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, GetDone
+from tests.unit.client.scripted_node import ScriptedCluster, ScriptedNode
+
+SMALL = WorkloadOptions(seconds=86_400, warm_up_s=0, keys=64, in_flight=16, run=0x2A)
+REQUESTS = 300
+
+
+def preloaded(cluster: ScriptedCluster, **changes: object) -> WorkloadClient:
+    """A workload with `SMALL` changed. Its time is over after so many requests."""
+    options = msgspec.structs.replace(SMALL, **changes)
+    moments = chain(repeat(time.monotonic(), REQUESTS), repeat(math.inf))
+    workload = WorkloadClient(cluster.client(), options, 1, clock=moments.__next__)
+    workload.preload()
+    return workload
+
+
+Alter = Callable[[dict[bytes, bytes], bytes, bytes], bytes]
+"""What a get answers in place of the stored content, given what it answered before, by key."""
+
+
+def answer_gets(cluster: ScriptedCluster, alter: Alter) -> None:
+    """Let all nodes answer gets so."""
+    answered: dict[bytes, bytes] = {}
+
+    def answer(node: ScriptedNode, request: ClientGet | ClientPut) -> ClientReply:
+        reply = node.answer(request)
+        if not isinstance(reply, GetDone):
+            return reply
+        return msgspec.structs.replace(reply, content=alter(answered, request.key, reply.content))
+
+    cluster.script(answer)
+
+
+@pytest.mark.parametrize("workload", ["put", "get", "mixed"])
+@pytest.mark.parametrize("put_kind", ["overwrite", "blind"])
+def test_a_correct_store_gives_operations_and_no_errors(
+    cluster: ScriptedCluster, workload: str, put_kind: str
+) -> None:
+    measured = preloaded(cluster, workload=workload, put_kind=put_kind).run()
+    assert measured.errors == 0, measured.samples
+    assert measured.ops > 0
+    assert sum(measured.histogram.values()) == measured.ops
+    if workload == "mixed":
+        assert cluster.received(ClientGet) and cluster.received(ClientPut)
+    assert all(len(stored.siblings) == 1 for stored in cluster.store.objects.values())
+
+
+@pytest.mark.parametrize(
+    ("workload", "alter", "complaint"),
+    [
+        ("get", lambda before, key, content: before.setdefault(b"", content), "never wrote"),
+        ("get", lambda before, key, content: b"", "returned version 0 after version 1 was"),
+        ("mixed", lambda before, key, content: before.setdefault(key, content), "was acknowledged"),
+        ("get", lambda before, key, content: content[:-3], "cannot decode the value"),
+        (
+            "get",
+            lambda before, key, content: (
+                content[:-3] if key in before else before.setdefault(key, content)
+            ),
+            "cannot decode the value",
+        ),
+    ],
+    ids=["of-another-key", "lost", "stale", "damaged", "damaged-after-a-good-one"],
+)
+def test_a_wrong_answer_is_an_error(
+    cluster: ScriptedCluster, workload: str, alter: Alter, complaint: str
+) -> None:
+    answer_gets(cluster, alter)
+    measured = preloaded(cluster, workload=workload, keys=32).run()
+    assert measured.errors > 0
+    assert complaint in measured.samples[0]
+
+
+def test_refusals_are_counted_as_errors(cluster: ScriptedCluster) -> None:
+    workload = preloaded(cluster)
+    cluster.refuse(FailureKind.INVALID, "no.")
+    measured = workload.run()
+    assert measured.ops == 0
+    assert measured.errors > 0
+    assert measured.samples[0] == "no."
+
+
+def test_keys_that_cannot_be_preloaded_end_the_run(cluster: ScriptedCluster) -> None:
+    cluster.refuse(FailureKind.UNAVAILABLE, "too few replicas.")
+    with pytest.raises(ProtocolError, match="too few replicas"):
+        preloaded(cluster)
+
+
+def test_no_key_has_two_requests_in_flight(cluster: ScriptedCluster) -> None:
+    preloaded(cluster, workload="mixed", keys=32).run()
+    frames = cluster.frames_of(ClientGet | ClientPut)
+    assert any(len(frame) > 1 for frame in frames)
+    for frame in frames:
+        assert len({one.key for one in frame}) == len(frame)
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        {"workload": "scan"},
+        {"put_kind": "context"},
+        {"in_flight": 0},
+        {"seconds": 0.0},
+        {"seconds": 86_401.0},
+        {"value_bytes": 7},
+        {"keys": 31},
+    ],
+)
+def test_options_that_cannot_be_are_refused(wrong: dict[str, object]) -> None:
+    with pytest.raises(InvalidRequestError):
+        msgspec.structs.replace(SMALL, **wrong).validate()
+    SMALL.validate()

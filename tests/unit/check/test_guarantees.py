@@ -1,0 +1,159 @@
+"""Each checker: correct histories hold, and one wrong operation is found and named."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+from hypothesis import assume, given, settings
+from hypothesis import strategies as st
+
+from kvctl.check import Guarantee, History, Outcome, Result, check
+from kvctl.check.models import MODELS
+from tests.unit.check.history_builder import OneCopy, followed_by, one_by_one, told, with_value
+
+WORKLOADS = sorted(MODELS)
+
+
+def result_of(history: History, guarantee: Guarantee, workload: str = "register") -> Result:
+    verdict = check(history, workload, promised=[guarantee])
+    [finding] = [one for one in verdict.findings if one.guarantee is guarantee]
+    return finding.result
+
+
+def settled(seed: int, workload: str) -> History:
+    """A right history that ends with a final read of its only key."""
+    copy = OneCopy(random.Random(seed), workload)
+    history = copy.run(30)
+    assume(history.count(Outcome.OK) > 5)
+    history = followed_by(history, "last invoke read - final", "last ok read - final")
+    return with_value(history, -1, copy.final_value())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workload", WORKLOADS)
+@settings(max_examples=20, deadline=None)
+@given(seed=st.integers(0, 1 << 32))
+def test_one_copy_breaks_no_promise(workload: str, seed: int) -> None:
+    verdict = check(settled(seed, workload), workload, promised=list(Guarantee))
+    assert verdict.violations == ()
+
+
+@pytest.mark.slow
+@settings(max_examples=40, deadline=None)
+@given(seed=st.integers(0, 1 << 32))
+def test_a_last_read_of_what_an_acknowledged_write_replaced_is_a_loss(seed: int) -> None:
+    history = settled(seed, "register")
+    writes = [one for one in history.operations if one.f == "write" and one.outcome == "ok"]
+    older = [one for one in writes if any(one.precedes(other) for other in writes)]
+    assume(older)
+    wrong = with_value(history, -1, random.Random(seed).choice(older).value)
+    found = check(wrong, "register", promised=list(Guarantee)).violations
+    broken = {Guarantee.DURABILITY, Guarantee.RECENCY, Guarantee.LINEARIZABILITY}
+    assert broken <= {violation.guarantee for violation in found}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workload", ["set", "cart", "append", "counter"])
+@settings(max_examples=20, deadline=None)
+@given(seed=st.integers(0, 1 << 32))
+def test_a_last_read_without_one_acknowledged_addition_is_a_loss(workload: str, seed: int) -> None:
+    history = settled(seed, workload)
+    removed = {one.value for one in history.operations if one.f == "remove"}
+    added = [
+        one.value
+        for one in history.operations
+        if one.f in ("add", "append") and one.outcome == "ok" and one.value not in removed
+    ]
+    assume(added)
+    left = history.lines[-1].value
+    if workload == "counter":
+        least = sum(added)
+        wrong = with_value(history, -1, least - 1)
+    else:
+        lost = random.Random(seed).choice(added)
+        wrong = with_value(history, -1, tuple(x for x in left if x != lost))
+    assert result_of(wrong, Guarantee.DURABILITY, workload) is Result.INVALID
+
+
+@pytest.mark.parametrize(
+    ("guarantee", "story", "right", "wrong"),
+    [
+        (Guarantee.DURABILITY, "0 write a | 0 write b saw= | 1 read {} final", "a,b", "b"),
+        (Guarantee.REFUSALS, "0 fail write a | 1 read {}", "-", "a"),
+        (Guarantee.REFUSALS, "0 write a | 1 read {}", "a", "x"),
+        (Guarantee.REFUSALS, "0 write a | 1 read {} | 0 write b", "a", "b"),
+        (Guarantee.DELETES, "0 write a | 0 delete - saw=a | 1 read {} final", "-", "a"),
+        (
+            Guarantee.DELETES,
+            "0 write a | 0 info write b saw=a | 2 delete - saw=b | 1 read {} final",
+            "-",
+            "a",
+        ),
+        (Guarantee.RECENCY, "0 write a | 0 write b | 1 read {}", "b", "a"),
+        (Guarantee.READ_YOUR_WRITES, "0 write a | 0 read {}", "a", "-"),
+        (Guarantee.MONOTONIC_READS, "0 write a | 0 info write b | 1 read b | 1 read {}", "b", "a"),
+        (Guarantee.MONOTONIC_READS, "0 write a | 0 info write b | 1 read b | 1 read {}", "b", "-"),
+        (
+            Guarantee.WRITES_FOLLOW_READS,
+            "0 info write a | 1 read a | 1 write b saw= | 2 read {}",
+            "b,a",
+            "b",
+        ),
+        (Guarantee.SIBLINGS, "0 write a | 0 write b saw= | 1 read {}", "a,b", "b,b"),
+        (Guarantee.SIBLINGS, "0 write a | 0 write b saw=a | 1 read {}", "b", "a,b"),
+        (Guarantee.CONVERGENCE, "0 write a | 1 read a final | 1 read {} final", "a", "-"),
+    ],
+)
+def test_one_read_keeps_a_promise_and_another_breaks_it(
+    guarantee: Guarantee, story: str, right: str, wrong: str
+) -> None:
+    for read, result in ((right, Result.VALID), (wrong, Result.INVALID)):
+        assert result_of(told(*one_by_one(story.format(read))), guarantee) is result
+
+
+@pytest.mark.parametrize(
+    ("guarantee", "story"),
+    [
+        # What is missing was superseded through others, or by who had seen that it was deleted.
+        (
+            Guarantee.DURABILITY,
+            "0 write a | 0 info write b saw=a | 2 write c saw=b | 1 read c final",
+        ),
+        (Guarantee.DURABILITY, "0 write a | 0 delete - | 2 write c saw=- | 1 read c final"),
+        # A delete without an answer may not have been stored.
+        (Guarantee.DELETES, "0 write a | 0 info delete - saw=a | 1 read a final"),
+        # Only one's own writes count, and one's own reads.
+        (Guarantee.READ_YOUR_WRITES, "0 write a | 1 read -"),
+        (Guarantee.MONOTONIC_READS, "0 write a | 1 read a | 1 read a | 2 read -"),
+    ],
+)
+def test_what_looks_like_a_broken_promise_may_be_none(guarantee: Guarantee, story: str) -> None:
+    assert result_of(told(*one_by_one(story)), guarantee) is Result.VALID
+
+
+def test_a_refused_write_that_is_read_is_named_as_refused() -> None:
+    verdict = check(told(*one_by_one("0 fail write a | 1 read a")), "register")
+    assert "read a although the write of a by process 0 was rejected" in verdict.why
+
+
+def test_a_read_during_a_write_may_miss_it() -> None:
+    before = one_by_one("0 write a")
+    during = ("0 invoke write b", "1 invoke read -", "0 ok write b", "1 ok read a")
+    assert result_of(told(*before, *during), Guarantee.RECENCY) is Result.VALID
+
+
+@pytest.mark.parametrize(
+    ("left", "result"), [("y", Result.VALID), ("x;y", Result.VALID), ("x", Result.INVALID)]
+)
+def test_a_removed_thing_may_come_back_into_the_cart_but_nothing_may_leave_it(
+    left: str, result: Result
+) -> None:
+    history = told(*one_by_one(f"0 add x | 0 add y | 0 remove x | 1 read [{left}] final"))
+    assert result_of(history, Guarantee.DURABILITY, "cart") is result
+
+
+def test_values_that_were_written_twice_can_only_be_judged_by_order() -> None:
+    history = told(*one_by_one("0 write a | 0 write a | 1 read a"))
+    assert check(history, "register", promised=["recency"]).result is Result.UNKNOWN
+    assert check(history, "register", promised=["linearizability"]).result is Result.VALID

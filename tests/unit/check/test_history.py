@@ -1,0 +1,287 @@
+"""Reading and writing histories: every line that makes no sense is told, and Jepsen's are read."""
+
+from __future__ import annotations
+
+import random
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from kvctl.check import History, HistoryError, HistoryLine, Outcome, Result, check
+from kvctl.check.history.jepsen import lines_to_edn
+from kvctl.check.models import MODELS
+from kvctl.harness.artifacts import RunDirectory
+from tests.unit.check.history_builder import OneCopy, told
+
+
+def line(index: int = 0, process: str = "0", type: str = "invoke", f: str = "read") -> str:
+    return (
+        f'{{"index":{index},"process":{process},"type":"{type}","f":"{f}","key":"k","value":null,'
+        f'"time":{index}}}\n'
+    )
+
+
+@pytest.mark.parametrize("ending", ["jsonl", "edn"])
+@pytest.mark.parametrize("workload", sorted(MODELS))
+def test_a_history_survives_the_way_through_a_file(
+    workload: str, ending: str, tmp_path: Path
+) -> None:
+    history = OneCopy(random.Random(2), workload, keys=2).run(50)
+    edn = "\n".join(lines_to_edn(history.lines)).encode()
+    path = tmp_path / f"history.{ending}"
+    path.write_bytes(history.to_json_lines() if ending == "jsonl" else edn)
+    assert History.read(path).operations == history.operations
+
+
+def test_an_operation_has_both_its_ends_and_one_without_an_end_may_come_at_any_time() -> None:
+    history = told("0 invoke write a", "1 invoke read -", "1 ok read a", "2 invoke write b")
+    write, read, unended = history.operations
+    assert (write.outcome, write.completed) == (Outcome.INFO, None)
+    assert (read.value, read.invoked, read.completed) == ("a", 1, 2)
+    assert not write.precedes(read)
+    assert read.precedes(unended)
+
+
+@pytest.mark.parametrize(
+    ("content", "problem"),
+    [
+        ('{"index":0', "line 1: invalid JSON (Input data was truncated"),
+        (line(type="begin"), "line 1: type must be one of invoke, ok, fail, info (found 'begin')"),
+        ('{"index":0}', "line 1: missing field 'process'"),
+        (line() + line(1), "line 2: invocation while another operation is in flight (process 0"),
+        (line(type="ok"), "line 1: completion without an invocation (read by process 0)"),
+        (line() + line(1, type="ok", f="write"), "line 2: completion does not match its invoc"),
+        (line() + line(0, process="1"), "line 2: indexes must increase (0 follows 0)"),
+        pytest.param(
+            line().replace("null", "[" * 1_000_000 + "]" * 1_000_000),
+            "line 1: invalid JSON (",
+            marks=pytest.mark.slow,
+            id="nested too deeply",
+        ),
+        (
+            line(process='"nemesis"').replace("null", '{"id":1,"hits":"x"}'),
+            "line 1: invalid fault description (Expected `int`, got `str`",
+        ),
+    ],
+)
+def test_a_line_that_makes_no_sense_is_told_in_a_sentence(content: str, problem: str) -> None:
+    with pytest.raises(HistoryError) as raised:
+        History.parse(content.encode())
+    assert raised.value.problems[0].startswith(problem)
+
+
+def test_a_file_whose_writer_was_killed_is_a_history_up_to_there() -> None:
+    whole = (line() + line(1, type="ok")).encode()
+    for end in range(len(line()) + 1, len(whole) - 2):
+        assert len(History.parse(whole[:end]).lines) == 1
+    assert len(History.parse(whole[:-1]).lines) == 2
+    with pytest.raises(HistoryError, match=r"^line 1: invalid JSON"):
+        History.parse(b"?\n" + whole[:-5])
+    with pytest.raises(HistoryError, match=r"^line 2: invalid JSON"):
+        History.parse(whole[:-5] + b"\n")
+
+
+FRAME = """
+{"index": 0.0, "process": 0.0, "type": "invoke", "f": "write", "key": 7.0, "value": 3.0,
+ "time": 1.5e3, "final": null, "node": null}
+{"index": 1.0, "process": 0.0, "type": "ok", "f": "write", "key": 7, "value": 3.0, "time": "2000",
+ "final": NaN}
+"""
+"""As data frames write it: one type for each column, and null or NaN where there is nothing."""
+BARE = """
+{"process": 0, "type": "invoke", "f": "write", "key": "7", "value": 3}
+{"process": 0, "type": "ok", "f": "write", "key": "7", "value": 3}
+"""
+
+
+@pytest.mark.parametrize(("written", "times"), [(FRAME, (1500, 2000)), (BARE, (0, 1))])
+@pytest.mark.parametrize("is_array", [False, True])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_history_means_the_same_however_other_tools_write_it(
+    written: str, times: tuple[int, int], is_array: bool, encoding: str, tmp_path: Path
+) -> None:
+    file = tmp_path / "history.json"
+    file.write_text(f"[{written.replace('}', '},')}]" if is_array else written, encoding)
+    [operation] = History.read(file).operations
+    assert (operation.invoked_ns, operation.completed_ns) == times
+    assert (operation.invoked, operation.completed, operation.process) == (0, 1, 0)
+    assert (operation.key, repr(operation.value), operation.final) == ("7", "3", False)
+
+
+def test_every_invalid_line_is_listed_and_the_message_names_the_cause_once() -> None:
+    with pytest.raises(HistoryError) as raised:
+        History.parse(line() + "".join(f"?{number}\n" for number in range(25)))
+    assert len(raised.value.problems) == 25
+    assert raised.value.message.startswith("25 lines (2, 3, 4, 5, 6, ...): invalid JSON")
+    assert raised.value.message.count("invalid JSON") == 1
+
+
+REGISTER_WITH_CAS = """
+{:process 0, :type :invoke, :f :write, :value 0}
+{:process 0, :type :ok,     :f :write, :value 0}
+{:process 1, :type :invoke, :f :cas,   :value [0 2]}
+{:process 2, :type :invoke, :f :read,  :value nil}
+{:process 1, :type :ok,     :f :cas,   :value [0 2]}
+{:process 2, :type :ok,     :f :read,  :value %s}  ; during the swap: either value
+{:process :nemesis, :type :info, :f :start, :value nil}
+{:process 2, :type :invoke, :f :read,  :value nil}
+{:process 2, :type :ok,     :f :read,  :value %s}
+"""
+
+
+@pytest.mark.parametrize(
+    ("during", "after", "result"),
+    [
+        (0, 2, Result.VALID),
+        (2, 2, Result.VALID),
+        (2, 0, Result.INVALID),
+        (0, 0, Result.INVALID),
+    ],
+)
+def test_a_register_of_one_key_in_jepsens_notation_is_judged(
+    during: int, after: int, result: Result
+) -> None:
+    history = History.parse(REGISTER_WITH_CAS % (during, after))
+    assert check(history, "register", promised=["linearizability"]).result is result
+
+
+@pytest.mark.parametrize(
+    ("lines", "written"),
+    [
+        (("append a", "read [a]"), (':txn, :value [[:append "k" "a"]]', ':value [[:r "k" ["a"]]]')),
+        (("write a", "read a"), (':txn, :value [[:w "k" "a"]]', ':value [[:r "k" "a"]]')),
+        (("write a", "read a,b"), (":type :ok", ":type :fail")),  # Elle has no siblings
+        (("write a", "delete -"), (':write, :value ["k" "a"]', ':delete, :value ["k" nil]')),
+    ],
+)
+def test_operations_are_written_as_elle_reads_them_or_as_those_of_independent_keys(
+    lines: tuple[str, str], written: tuple[str, str]
+) -> None:
+    history = told(*(f"0 {kind} {line}" for line in lines for kind in ("invoke", "ok")))
+    ends = list(lines_to_edn(history.lines))[1::2]
+    assert all(part in end for part, end in zip(written, ends, strict=True)), ends
+
+
+def test_edn_with_tags_sets_escapes_and_comments_is_read() -> None:
+    text = r"""[#jepsen.history.Op{:index 0, :process 0, :type :invoke, :f :add, :value "a\"b"}
+    #_ignored ; nothing
+    #_ #_ {:process 9} #a/tag [1 #_2] #_"}"
+    {:index 1 :process 0 :type :ok :f :add :value "a\"b"}]"""
+    [added] = History.parse(text).operations
+    assert added.value == 'a"b'
+
+
+@pytest.mark.parametrize(
+    ("written", "read", "result"),
+    [
+        ("#{1 2}", "#{2 1}", Result.VALID),
+        ("[1 2]", "[2 1]", Result.INVALID),
+        (r"\(", r"\(", Result.VALID),
+        ("true", "1", Result.INVALID),
+        ("{[1] 2, nil 3}", "{nil 3, [1] 2}", Result.VALID),
+        ("{:a [1 {[2 [3]] {}}]}", "{:a [1]}", Result.INVALID),
+        (r'"\ud800"', r'"\ud800"', Result.VALID),
+    ],
+)
+def test_values_are_equal_where_they_are_in_clojure(
+    written: str, read: str, result: Result
+) -> None:
+    text = f"""{{:process 0, :type :invoke, :f :write, :value {written}}}
+    {{:process 0, :type :ok, :f :write, :value {written}}}
+    {{:process 0, :type :invoke, :f :read}} {{:process 0, :type :ok, :f :read, :value {read}}}"""
+    history = History.parse(text)
+    assert check(history, "register").result is result
+    kept = History.parse(history.to_json_lines())
+    assert check(kept, "register").result is result
+
+
+def test_jepsens_clients_may_look_at_the_clock_before_others_that_come_first() -> None:
+    text = """{:process 0, :type :invoke, :f :write, :value 1, :time 20}
+    {:process 1, :type :invoke, :f :read, :time 10}
+    {:process 0, :type :ok, :f :write, :value 1, :time 30}"""
+    assert [line.time for line in History.parse(text).lines] == [20, 20, 30]
+
+
+def test_lines_made_in_python_may_have_plain_strings_for_their_types() -> None:
+    ends: list[Any] = ["invoke", "ok"]
+    lines = [
+        HistoryLine(index=at, process=0, type=end, f="write", key=None, value=1, time=at)
+        for at, end in enumerate(ends)
+    ]
+    [operation] = History(lines).operations
+    assert operation.outcome is Outcome.OK
+    odd: Any = "done"
+    with pytest.raises(HistoryError, match=r"line 2: type must be .*found 'done'"):
+        History([lines[0], msgspec.structs.replace(lines[1], type=odd)])
+
+
+TWO_KEYS = """
+{:process 0, :type :invoke, :f :txn, :value [[:append 5 1] [:r 6 nil]]}
+{:process 1, :type :invoke, :f :txn, :value [[:append 6 1] [:append 6 2]]}
+{:process 1, :type :%s,     :f :txn, :value [[:append 6 1] [:append 6 2]]}
+{:process 0, :type :ok,     :f :txn, :value [[:append 5 1] [:r 6 [1 2]]]}
+{:process 0, :type :invoke, :f :txn, :value [[:r 5 nil] [:r 6 nil] [:r 7 nil]]}
+{:process 0, :type :ok,     :f :txn, :value [[:r 5 %s] [:r 6 [1 2]] [:r 7 nil]]}
+"""
+
+
+@pytest.mark.parametrize(
+    ("end", "read", "result"),
+    [
+        ("ok", "[1]", Result.VALID),
+        ("info", "[1]", Result.VALID),
+        ("ok", "[]", Result.INVALID),
+        ("fail", "[1]", Result.INVALID),
+    ],
+)
+def test_each_key_of_a_transaction_is_judged(end: str, read: str, result: Result) -> None:
+    history = History.parse(TWO_KEYS % (end, read))
+    assert check(history, "append", promised=["linearizability", "refusals"]).result is result
+    again = History.parse("\n".join(lines_to_edn(history.lines)))
+    assert [str(one) for one in again.operations] == [str(one) for one in history.operations]
+
+
+def test_a_transaction_may_lack_what_elle_does_not_need() -> None:
+    text = """[{:type :invoke :value []} {:type :ok :value []}
+        {:type :invoke :value [[:append :x 1]]} {:type :ok :value [[:append :x 1]]}]"""
+    [operation] = History.parse(text).operations
+    assert (operation.process, operation.f, operation.key, operation.value) == (0, "append", "x", 1)
+
+
+BEGUN = "{:process 0, :type :invoke, :f :txn, :value [[:append 5 1] [:r 6 nil]]}"
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        *((text, None) for text in ("{:a", "{:a}", "[1)", "]", "{:process 0}", '"', "[" * 5000)),
+        (BEGUN + "{:process 0, :type :ok, :f :txn, :value [[:append 5 1]]}", "transaction differs"),
+        (BEGUN + "{:process 0, :type :ok, :f :txn, :value [[:r 6]]}", "transaction steps"),
+        (BEGUN + "{:process 0, :type :ok, :f :txn, :value 7}", "transaction steps"),
+    ],
+)
+def test_text_that_is_no_history_in_edn_is_refused_in_a_sentence(
+    text: str, problem: str | None
+) -> None:
+    with pytest.raises(HistoryError, match=problem):
+        History.parse(text)
+
+
+def test_each_key_has_a_history_of_its_own_for_the_checkers_that_know_no_keys(
+    tmp_path: Path,
+) -> None:
+    history = History.parse(
+        """{:process 0, :type :invoke, :f :add, :value ["a" 1]}
+        {:process :nemesis, :type :info, :f :kill, :value nil}
+        {:process 1, :type :invoke, :f :add, :value ["../b" 2]}
+        {:process 0, :type :ok, :f :add, :value ["a" 1]}"""
+    )
+    RunDirectory(tmp_path).keep_edn(history)
+    written = sorted((tmp_path / "independent").glob("*/history.edn"))
+    assert [one.parent.name for one in written] == ["%2E%2E%2Fb", "a"]
+    begun, fault, ended = written[1].read_text().splitlines()
+    assert begun.startswith("{:index 0, :type :invoke, :process 0, :f :add, :value 1,")
+    assert ":process :nemesis" in fault
+    assert ended.startswith("{:index 2, :type :ok,")

@@ -1,0 +1,149 @@
+"""Transactions over several keys, in Elle's form: whether they fit into one order."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterable
+from itertools import chain, permutations
+from typing import Any
+
+import pytest
+
+from kvctl.check import History, Result, check
+from kvctl.check.history.edn import Keyword, write_edn
+
+APART = """
+{:process 0, :type :invoke, :f :txn, :value [[:append :x 1] [:r :y nil]]}
+{:process 1, :type :invoke, :f :txn, :value [[:append :x 2] [:append :y 1]]}
+{:process 0, :type :ok,     :f :txn, :value [[:append :x 1] [:r :y %s]]}
+{:process 1, :type :ok,     :f :txn, :value [[:append :x 2] [:append :y 1]]}
+{:process 2, :type :invoke, :f :txn, :value [[:r :x nil]]}
+{:process 2, :type :ok,     :f :txn, :value [[:r :x [1 2]]]}
+"""
+
+
+@pytest.mark.parametrize(("seen", "result"), [("nil", Result.VALID), ("[1]", Result.INVALID)])
+def test_transactions_that_see_each_other_have_no_order(seen: str, result: Result) -> None:
+    """Each key by itself has one: x says that the first came first, and y that the second did."""
+    history = History.parse(APART % seen)
+    assert check(history, "append", promised=["linearizability"]).result is Result.VALID
+    verdict = check(history, "append")
+    assert verdict.result is result
+    if result is Result.INVALID:
+        assert verdict.why == (
+            "serializability was violated: these transactions form a dependency cycle: "
+            "(append x 1, read y [1]) -> (append x 2, append y 1)."
+        )
+
+
+UNREAD = """
+{:process 0, :type :invoke, :f :txn, :value [[:r :x nil] [:append :y 1]]}
+{:process 1, :type :invoke, :f :txn, :value [[:r :y nil] [:append :x 1]]}
+{:process 0, :type :ok,     :f :txn, :value [[:r :x []] [:append :y 1]]}
+{:process 1, :type :%s,     :f :txn, :value [[:r :y []] [:append :x 1]]}
+"""
+
+
+@pytest.mark.parametrize(("end", "result"), [("ok", Result.INVALID), ("info", Result.VALID)])
+def test_what_nobody_has_read_came_after_all_reads(end: str, result: Result) -> None:
+    verdict = check(History.parse(UNREAD % end), "append")
+    assert verdict.result is result
+
+
+def one_after_another(*transactions: str) -> History:
+    """Each as `ok [:append :x 1] [:r :y []]`: how it ended, and its steps."""
+    entries = [
+        f"{{:process {process}, :type :{kind}, :f :txn, :value [{steps}]}}"
+        for process, (end, _, steps) in enumerate(one.partition(" ") for one in transactions)
+        for kind in ("invoke", end)
+    ]
+    return History.parse("\n".join(entries))
+
+
+@pytest.mark.parametrize(
+    "transactions",
+    [
+        ("ok [:append :x 1] [:r :x []]",),
+        ("ok [:r :x [1]] [:append :x 1]",),
+        ("ok [:append :x 1] [:append :x 2]", "ok [:r :x [2 1]]"),
+        ("fail [:append :x 1] [:append :y 1]", "ok [:r :x [1]]"),
+        ("ok [:append :x 1] [:append :y 1]", "ok [:r :x [1 1]]"),
+        ("ok [:append :x 1]", "ok [:append :x 2]", "ok [:r :x [1 2]] [:r :x [2 1]]"),
+        ("info [:append :x 1] [:append :y 1]", "ok [:r :x [1]] [:r :y []]"),
+        ("ok [:append :x 1] [:r :x []]", "ok [:append :z 1]", "ok [:append :z 1]"),
+    ],
+)
+def test_reads_that_no_order_explains(transactions: tuple[str, ...]) -> None:
+    verdict = check(one_after_another(*transactions), "append", promised="serializability")
+    assert verdict.result is Result.INVALID
+
+
+@pytest.mark.parametrize(
+    ("workload", "steps"),
+    [
+        ("register", "[:w :x 1] [:r :x 1]"),
+        ("register", '[:w :x "a"] [:r :y nil]'),
+        ("append", "[:append :x 1] [:append :x 1] [:r :x [1 1]]"),
+    ],
+)
+def test_without_lists_of_distinct_elements_no_order_is_known(workload: str, steps: str) -> None:
+    verdict = check(one_after_another(f"ok {steps}"), workload, promised="serializability")
+    assert verdict.why.startswith("The serializability check is inconclusive")
+
+
+Transaction = list[list[Any]]
+"""Its steps: [`append`, key, element] or [`r`, key, the elements that were read]."""
+
+
+def interleaved(rng: random.Random) -> list[Transaction]:
+    """A few transactions on two lists, whose steps a single copy has taken in turns."""
+    transactions = [
+        [[rng.choice(["append", "r"]), rng.randrange(2), 10 * number + step] for step in range(3)]
+        for number in range(rng.randint(2, 4))
+    ]
+    turns = [steps for steps in map(iter, transactions) for _ in range(3)]
+    rng.shuffle(turns)
+    lists: dict[int, list[int]] = {0: [], 1: []}
+    for step in map(next, turns):
+        f, key, element = step
+        if f == "append":
+            lists[key].append(element)
+        else:
+            step[2] = [*lists[key]]
+    return transactions
+
+
+def fit_one_by_one(transactions: Iterable[Transaction]) -> bool:
+    """Whether every read is right if they run in this order."""
+    lists: dict[int, list[int]] = {0: [], 1: []}
+    for f, key, value in chain.from_iterable(transactions):
+        if f == "append":
+            lists[key].append(value)
+        elif value != lists[key]:
+            return False
+    return True
+
+
+def history_of(transactions: list[Transaction]) -> History:
+    """All begin before the first one ends."""
+    entries = [
+        {
+            Keyword("type"): Keyword(kind),
+            Keyword("process"): process,
+            Keyword("value"): [[Keyword(f), key, value] for f, key, value in steps],
+        }
+        for kind in ("invoke", "ok")
+        for process, steps in enumerate(transactions)
+    ]
+    return History.parse(write_edn(entries))
+
+
+@pytest.mark.slow
+def test_the_verdict_agrees_with_trying_every_order() -> None:
+    rng, answers = random.Random(16), []
+    for _ in range(300):
+        transactions = interleaved(rng)
+        answers.append(any(map(fit_one_by_one, permutations(transactions))))
+        verdict = check(history_of(transactions), "append")
+        assert (not verdict.violations) == answers[-1], transactions
+    assert 50 < sum(answers) < 250

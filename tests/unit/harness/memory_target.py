@@ -1,0 +1,80 @@
+"""A store in memory to run trials on, which can be told to break its promises."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+
+from kvctl.check.guarantees import Guarantee
+from kvctl.stores.base import ChangedError, Reading, Store
+from kvctl.stores.fault_schedule import FaultKind, PlannedFault
+from kvctl.stores.target import Course, Target
+from kvctl_node.errors import IndeterminateError, UnavailableError
+
+
+class MemoryTarget(Target):
+    """One copy; with `keeps_siblings`, writes over an old reading stand beside each other."""
+
+    nodes = ("a", "b")
+    fault_kinds = frozenset({FaultKind.KILL})
+
+    def __init__(self, *, keeps_siblings: bool = False, loses_every: int = 0) -> None:
+        """`loses_every`: so many writes are acknowledged, and the next one is forgotten."""
+        self.keeps_siblings = keeps_siblings
+        self.promised = frozenset(Guarantee)
+        self.lock = threading.Lock()
+        self.versions: dict[str, dict[int, bytes | None]] = {}
+        """By key: number of the write → value."""
+        self.writes = 0
+        self.loses_every = loses_every
+        self.is_down = False
+
+    def open_store(self) -> Store:
+        return MemoryStore(self)
+
+    def course_of(self, fault: PlannedFault) -> Course:
+        self.is_down = True
+        yield 0
+        self.is_down = False
+        yield 1
+
+    def settle(self, timeout_s: float) -> None:
+        assert not self.is_down
+
+
+class MemoryStore(Store):
+    """A client of it. While the target is down, every second write is applied all the same."""
+
+    def __init__(self, target: MemoryTarget) -> None:
+        self._target = target
+
+    def read(self, key: str, *, node: str | None = None) -> Reading:
+        with self._target.lock:
+            if self._target.is_down:
+                raise UnavailableError("it is down.")
+            there = dict(self._target.versions.get(key, {}))
+        live = any(value is not None for value in there.values())
+        return Reading(tuple(there.values()) if live else (), frozenset(there))
+
+    def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
+        target = self._target
+        with target.lock:
+            there = target.versions.setdefault(key, {})
+            target.writes += 1
+            if target.is_down and target.writes % 2:
+                raise IndeterminateError("no answer.")
+            ended = set(there) if over is None else over.context or frozenset()
+            if not target.keeps_siblings and over is not None and ended != set(there):
+                raise ChangedError("somebody was quicker.")
+            if not target.loses_every or target.writes % target.loses_every:
+                kept = {number: one for number, one in there.items() if number not in ended}
+                target.versions[key] = {**kept, target.writes: value}
+            if target.is_down:
+                raise IndeterminateError("no answer.")
+
+    def keys(self, prefix: str) -> Iterator[bytes]:
+        with self._target.lock:
+            return iter([key.encode() for key in self._target.versions if key.startswith(prefix)])
+
+    def close(self) -> None:
+        pass

@@ -1,0 +1,124 @@
+"""The report: one file that says the verdict first, shows every violation, and needs no other."""
+
+from __future__ import annotations
+
+import random
+import re
+
+import msgspec
+import pytest
+
+from kvctl.check import History, check
+from kvctl.check.verdict import summary_lines
+from tests.unit.check.history_builder import OneCopy, followed_by, one_by_one, told
+
+pytest.importorskip("matplotlib", reason="kvctl[report] is not installed")
+
+from kvctl.harness.report import plots
+from kvctl.harness.report.html import html_report
+from kvctl.harness.report.plots import plot_run
+from kvctl.harness.report.timeline import draw_violation
+
+pytestmark = pytest.mark.slow  # matplotlib takes a second to load
+
+
+@pytest.fixture(scope="module")
+def history() -> History:
+    right = OneCopy(random.Random(3), "register").run(60)
+    return followed_by(right, *one_by_one("x write <old> | x write new | y read <old>"))
+
+
+def test_the_page_shows_the_verdict_and_each_violation_and_needs_nothing_from_outside(
+    history: History,
+) -> None:
+    verdict = check(history, "register", promised=["recency"])
+    page = html_report(history, verdict, title="a <title>", commands=("kvctl check --seed 1",))
+    assert "a &lt;title&gt;" in page
+    assert page.index('<h1 class="invalid">') < page.index("<svg")
+    violated = sum(finding.violated for finding in verdict.findings)
+    assert page.count("<svg") == 1 + violated
+    assert "kvctl check --seed 1" in page
+    assert not re.search(r"<(script|link|img|iframe|object)\b", page, re.I)
+    assert not re.search(r"""\b(src|href)\s*=(?!["']?#)""", page, re.I)
+    assert not re.search(r"@import|url\((?!#)", page)
+
+
+def test_the_page_explains_a_violation_that_does_not_affect_the_verdict() -> None:
+    stale = told(*one_by_one("0 write a | 1 read -"))
+    tolerant, strict = (
+        html_report(stale, check(stale, "register", promised=promised), title="", commands=())
+        for promised in (["recency"], ["recency", "linearizability"])
+    )
+    assert "Violations of linearizability do not affect the verdict" in tolerant
+    assert '<td class="quiet">invalid (not required)</td>' in tolerant
+    assert "affect the verdict" not in strict
+    assert "not required" not in strict
+
+
+def test_a_picture_shows_which_servers_stored_a_write_and_which_were_read() -> None:
+    """Texts of an SVG can be found; where the messages go needs an eye."""
+    asked = {1: ("n4", ("n4", "n5")), 3: ("n1", ("n1", "n2"))}
+    stale = told(*one_by_one("0 write a | 1 read -"))
+    lines = [
+        msgspec.structs.replace(line, node=asked[line.index][0], replicas=asked[line.index][1])
+        if line.index in asked
+        else line
+        for line in stale.lines
+    ]
+    for history, shown in ((History(lines), ["n1", "n2", "n4", "n5"]), (stale, [])):
+        verdict = check(history, "register", promised=["recency"])
+        picture = draw_violation(history, verdict.violations[0])
+        assert re.findall(r">(n\d)<", picture) == shown
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("value", ["$a_b_c$", "$5-$6", "日本"])
+def test_a_picture_shows_a_value_as_it_is(value: str) -> None:
+    history = told(*one_by_one(f"0 read {value}"))
+    assert f">read {value}<" in draw_violation(history, check(history, "register").violations[0])
+
+
+def test_a_picture_begins_at_the_violation_and_not_at_all_that_was_read() -> None:
+    lines = [f"0 {kind} add e{number}" for number in range(9) for kind in ("invoke", "ok")]
+    shown = ";".join(f"e{number}" for number in range(8))
+    history = told(*lines, "1 invoke read -", f"1 ok read [{shown}]")
+    verdict = check(history, "set", promised=["recency"])
+    assert "starting 0.000 s into the run" in draw_violation(history, verdict.violations[0])
+    late = History(
+        msgspec.structs.replace(line, time=line.time + 5_000_000_000 * (line.index >= 16))
+        for line in history.lines
+    )
+    verdict = check(late, "set", promised=["recency"])
+    assert "starting 5.000 s into the run" in draw_violation(late, verdict.violations[0])
+
+
+def test_a_store_that_refused_for_hours_does_not_make_the_page_grow(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(plots, "DOTS_MAX", 100)
+    refused = ("0 invoke write a", "0 fail write a")
+    sizes = [len(plot_run(told(*refused * number))) for number in (100, 1_000)]
+    assert sizes[1] < 2 * sizes[0]
+
+
+def test_a_history_without_operations_has_a_page_too() -> None:
+    verdict = check(History([]), "register", promised=["recency"])
+    assert "The history contains no operations." in html_report(
+        History([]), verdict, title="", commands=()
+    )
+
+
+def test_the_text_counts_only_violations_of_what_was_promised() -> None:
+    history = told(*one_by_one("0 write a | 0 read - | 0 read - | 0 read - | 0 read -"))
+    lines = list(summary_lines(check(history, "register", promised="recency")))
+    assert lines[-1] == "violations not shown: 1"
+
+
+def test_the_text_begins_with_the_verdict_and_says_how_many_violations_there_are(
+    history: History,
+) -> None:
+    verdict = check(history, "register", promised=["recency", "linearizability"])
+    lines = list(summary_lines(verdict))
+    assert lines[0] == f"invalid: {verdict.why}"
+    assert lines[1].startswith("operations: ")
+    assert lines[3].startswith("another linearizability violation: these operations cannot")

@@ -1,0 +1,288 @@
+"""What needs no server of Cassandra: its levels, its login, and what a failed request means."""
+
+from __future__ import annotations
+
+import ssl
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+pytest.importorskip("cassandra", reason="the driver of Cassandra is not installed")
+
+from cassandra import (
+    ConsistencyLevel,
+    InvalidRequest,
+    OperationTimedOut,
+    Unauthorized,
+    Unavailable,
+    WriteTimeout,
+)
+from cassandra.cluster import NoHostAvailable
+from cassandra.connection import ConnectionShutdown
+from cassandra.protocol import OverloadedErrorMessage
+
+from kvctl.check.guarantees import Guarantee
+from kvctl.stores.base import Reading, Request
+from kvctl.stores.cassandra import connection
+from kvctl.stores.cassandra.auth import login, tls
+from kvctl.stores.cassandra.connection import any_replica, failure_of
+from kvctl.stores.cassandra.replicas import UnknownTraceFormatError, replicas_differ
+from kvctl.stores.cassandra.store import CassandraStore, MachineClock, prepared
+from kvctl.stores.cassandra.target import levels_for, promises_of
+from kvctl.stores.target import Asked
+from kvctl.stores.url import parse_url
+from kvctl_node.config import QuorumConfig
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
+
+
+@pytest.mark.parametrize(
+    ("asked", "copies", "levels"),
+    [
+        (Asked(), 3, ("QUORUM", "QUORUM", 2, 2)),
+        (Asked(r=1, w=3), 3, ("ONE", "THREE", 1, 3)),
+        (Asked(r=2), 3, ("TWO", "QUORUM", 2, 2)),
+        (Asked(r=4, w=6), 6, ("QUORUM", "ALL", 4, 6)),
+        (Asked(level="local"), 6, ("LOCAL_QUORUM", "LOCAL_QUORUM", 4, 4)),
+        (Asked(level="each"), 6, ("EACH_QUORUM", "EACH_QUORUM", 4, 4)),
+    ],
+)
+def test_r_w_and_level_become_consistency_levels(
+    asked: Asked, copies: int, levels: tuple[str, str, int, int]
+) -> None:
+    assert levels_for(asked, copies) == levels
+
+
+@pytest.mark.parametrize(
+    ("asked", "copies", "nearest"),
+    [
+        (Asked(w=4), 3, "-w 3 for the nearest level, THREE"),
+        (Asked(r=2), 1, "-r 1 for the nearest level, ONE"),
+        (Asked(w=4), 9, "-w 5 for the nearest level, QUORUM"),
+        (Asked(w=6), 9, "-w 9 for the nearest level, ALL"),
+    ],
+)
+def test_what_no_level_can_say_is_refused_with_the_nearest(
+    asked: Asked, copies: int, nearest: str
+) -> None:
+    with pytest.raises(InvalidRequestError) as caught:
+        levels_for(asked, copies)
+    assert nearest in caught.value.hint
+
+
+def test_only_levels_that_meet_promise_that_reads_see_writes() -> None:
+    assert Guarantee.RECENCY in promises_of(QuorumConfig(3, 2, 2, "strict"))
+    assert Guarantee.RECENCY not in promises_of(QuorumConfig(3, 1, 2, "strict"))
+
+
+def test_every_replica_of_a_key_is_asked_so_that_an_old_one_shows() -> None:
+    replicas = [Mock(name=name, datacenter="dc1") for name in ("a", "b", "c")]
+    metadata = Mock(get_replicas=lambda keyspace, key: list(replicas))
+    policy = any_replica("dc1")
+    policy.populate(Mock(metadata=metadata), replicas)
+    request = SimpleNamespace(keyspace="kvctl", routing_key=b"k")
+    asked = {next(policy.make_query_plan(query=request)) for _ in range(100)}
+    assert asked == set(replicas)
+
+
+def test_concurrent_query_plans_each_visit_every_replica_before_other_nodes() -> None:
+    *replicas, other = hosts = [Mock(name=name, datacenter="dc1") for name in "abcd"]
+    policy = any_replica("dc1")
+    policy.populate(Mock(metadata=Mock(get_replicas=lambda keyspace, key: replicas)), hosts)
+    request = SimpleNamespace(keyspace="kvctl", routing_key=b"k")
+    plans = [policy.make_query_plan(query=request) for _ in range(100)]
+    first_hosts = [next(plan) for plan in plans]
+    for first, (second, third, last) in zip(first_hosts, plans, strict=True):
+        assert ({first, second, third}, last) == (set(replicas), other)
+
+
+@pytest.mark.usefixtures("home")
+@pytest.mark.parametrize("timeout_s", [None, 0.3])
+def test_requests_reach_two_more_nodes_before_the_client_timeout(
+    timeout_s: float | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = Mock()
+    monkeypatch.setattr(connection, "Cluster", cluster)
+    connection.connected(URL, Asked(timeout_s=timeout_s))
+    [profile] = cluster.call_args.kwargs["execution_profiles"].values()
+    plan = profile.speculative_execution_policy.new_plan("kvctl", None)
+    delays = [plan.next_execution(None) for _ in range(2)]
+    assert min(delays) > 0
+    assert sum(delays) < profile.request_timeout
+    session = Mock(prepare=lambda text: SimpleNamespace())
+    statements = prepared(session, "kvctl.records", "QUORUM", "QUORUM")
+    assert all(statement.is_idempotent for statement in statements)
+
+
+def test_a_request_with_several_responses_is_answered_once() -> None:
+    session, answers = Mock(), Mock()
+    CassandraStore(session, Mock(), {}, MachineClock()).begin(Request("k", b"v"), answers)
+    on_result, on_error = session.execute_async.return_value.add_callbacks.call_args.args
+    on_result(None)
+    on_result(None)
+    on_error(OperationTimedOut())
+    answers.assert_called_once_with(Reading(()))
+
+
+def test_a_driver_without_an_event_loop_is_reported_with_a_remedy() -> None:
+    program = (
+        "import sys; sys.modules['asyncore'] = sys.modules['cassandra.io.libevwrapper'] = None\n"
+        "from kvctl.stores.registry import target_at\n"
+        "from kvctl_node.errors import InvalidRequestError\n"
+        "try: target_at('cassandra://unused.invalid')\n"
+        "except InvalidRequestError as error: print(error.hint)"
+    )
+    done = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=False
+    )
+    assert "pip install pyasyncore" in done.stdout, done.stderr
+
+
+# ------------------------------------------------------------ replica comparison
+
+
+def session_with_trace(*events: str) -> Mock:
+    session = Mock()
+    trace = session.execute_async.return_value.get_query_trace.return_value
+    trace.events = [SimpleNamespace(description=event) for event in events]
+    return session
+
+
+@pytest.mark.parametrize(
+    ("events", "differ"),
+    [
+        (["reading digest from /127.0.0.2:7000"], False),
+        (["reading data from /127.0.0.2:7000"], False),
+        (["reading digest from /127.0.0.2:7000", "Digest mismatch: Mismatch for key k"], True),
+    ],
+)
+def test_replicas_are_compared_by_the_trace_of_a_read_at_all(
+    events: list[str], *, differ: bool
+) -> None:
+    session = session_with_trace(*events)
+    assert replicas_differ(session, "kvctl.records", b"k") is differ
+    assert session.execute_async.call_args.args[0].consistency_level == ConsistencyLevel.ALL
+
+
+def test_an_unfamiliar_trace_is_not_evidence_that_replicas_agree() -> None:
+    with pytest.raises(UnknownTraceFormatError):
+        replicas_differ(session_with_trace("Parsing a statement"), "kvctl.records", b"k")
+
+
+# ------------------------------------------------------------ failures
+
+A, B = "one server", "another"
+LOST = ConnectionShutdown("closed")
+
+
+@pytest.mark.parametrize(
+    ("error", "sent_to", "family"),
+    [
+        (Unavailable("", 4, 2, 1), [A], UnavailableError),
+        (Unavailable("", 4, 2, 1), [A, B], IndeterminateError),
+        (WriteTimeout("", write_type=0), [A], IndeterminateError),
+        (OperationTimedOut(), [A], IndeterminateError),
+        (InvalidRequest("the key is too long"), [A], InvalidRequestError),
+        (Unauthorized("no"), [A], UnavailableError),
+        (NoHostAvailable("", {A: LOST}), [], UnavailableError),
+        (NoHostAvailable("", {A: LOST, B: LOST}), [A], IndeterminateError),
+        (NoHostAvailable("", {A: OverloadedErrorMessage(0, "", {})}), [A], UnavailableError),
+    ],
+)
+def test_a_failed_write_says_whether_it_may_have_been_stored(
+    error: Exception, sent_to: Sequence[str], family: type[StoreError]
+) -> None:
+    future = SimpleNamespace(attempted_hosts=sent_to)
+    assert type(failure_of(error, future, writes=True)) is family
+
+
+@pytest.mark.parametrize(
+    ("error", "told"),
+    [
+        (OperationTimedOut(), "timed out waiting for a server to respond"),
+        (Unavailable("", 4, 2, 1), "not enough replicas are up (2 required, 1 alive)"),
+        (NoHostAvailable("", {}), "no server is reachable"),
+        (NoHostAvailable("", {A: LOST}), "one server is unavailable: closed"),
+        (Unauthorized('code=2100 message="You may not"'), "You may not"),
+    ],
+)
+def test_a_failed_read_is_never_in_doubt_and_told_in_a_sentence(
+    error: Exception, told: str
+) -> None:
+    failure = failure_of(error, SimpleNamespace(attempted_hosts=[A]), writes=False)
+    assert (type(failure), failure.message) == (UnavailableError, told)
+
+
+# ------------------------------------------------------------ login
+
+
+URL = parse_url("cassandra://a")
+
+
+@pytest.fixture
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The directory where `cqlsh` has its files."""
+    monkeypatch.setenv("HOME", str(tmp_path))
+    for name in ("CASSANDRA_USERNAME", "CASSANDRA_PASSWORD", "SSL_CERTFILE", "SSL_VALIDATE"):
+        monkeypatch.delenv(name, raising=False)
+    (tmp_path / ".cassandra").mkdir()
+    return tmp_path / ".cassandra"
+
+
+def keep(path: Path, text: str, mode: int = 0o600) -> None:
+    path.write_text(text)
+    path.chmod(mode)
+
+
+def test_the_login_comes_from_the_environment_or_the_file_of_cqlsh(
+    home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url = "cassandra://a"
+    assert login(parse_url(url)) is None
+    keep(home / "credentials", "[PlainTextAuthProvider]\nusername = fred\npassword = 50%x\n")
+    assert login(parse_url(url)) == ("fred", "50%x")
+    assert login(parse_url("cassandra://fred@a")) == ("fred", "50%x")
+    assert login(parse_url("cassandra://eve@a")) == ("eve", "")
+    monkeypatch.setenv("CASSANDRA_USERNAME", "ann")
+    monkeypatch.setenv("CASSANDRA_PASSWORD", "pw")
+    assert login(parse_url(url)) == ("ann", "pw")
+
+
+@pytest.mark.parametrize(
+    ("text", "mode"), [("[plain_text_auth]\npassword = s3cret\n", 0o644), ("s3cret\n", 0o600)]
+)
+def test_a_file_that_others_read_or_that_is_malformed_is_refused_without_its_secret(
+    text: str, mode: int, home: Path
+) -> None:
+    keep(home / "credentials", text, mode)
+    with pytest.raises(InvalidRequestError) as caught:
+        login(parse_url("cassandra://a"))
+    assert "s3cret" not in f"{caught.value.message} {caught.value.hint}"
+    assert caught.value.__cause__ is None
+
+
+def test_tls_is_set_where_cqlsh_has_it(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert tls(URL) is None
+    keep(home / "cqlshrc", "[connection]\nssl = true\n")
+    with pytest.raises(InvalidRequestError, match="requires a CA certificate"):
+        tls(URL)
+    keep(home / "cqlshrc", "[connection]\nssl = true\n[ssl]\nvalidate = false\n")
+    context = tls(URL)
+    assert context is not None
+    assert context.verify_mode is ssl.CERT_NONE
+    monkeypatch.setenv("SSL_CERTFILE", str(home / "missing.pem"))
+    with pytest.raises(InvalidRequestError, match="cannot load a TLS certificate"):
+        tls(URL)
+
+
+def test_cqlshrc_supplies_the_login_unless_a_credentials_file_does(home: Path) -> None:
+    keep(home / "cqlshrc", "[authentication]\nusername = fred\npassword = 50%x\n")
+    assert login(URL) == ("fred", "50%x")
+    assert login(parse_url("cassandra://eve@a")) == ("eve", "")
+    keep(home / "cqlshrc", "[authentication]\nusername = fred\ncredentials = ~/.cassandra/other\n")
+    keep(home / "other", "[PlainTextAuthProvider]\nusername = ann\npassword = pw\n")
+    assert login(URL) == ("ann", "pw")

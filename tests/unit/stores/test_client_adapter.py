@@ -1,0 +1,45 @@
+"""Another store behind the methods of kvctl's client."""
+
+from __future__ import annotations
+
+import threading
+
+from kvctl.stores.base import Store
+from kvctl.stores.client_adapter import StoreClient
+from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
+
+
+class CountedTarget(MemoryTarget):
+    """Knows which connections are open. Each waits until all are in use, so that all are needed."""
+
+    def __init__(self, in_flight: int) -> None:
+        super().__init__()
+        self.all_in_use = threading.Barrier(in_flight, timeout=10)
+        self.opened: list[Store] = []
+        self.closed: list[Store] = []
+
+    def open_store(self) -> Store:
+        target = self
+
+        class Counted(MemoryStore):
+            def close(self) -> None:
+                target.closed.append(self)
+
+        store = Counted(target)
+        self.opened.append(store)
+        self.all_in_use.wait()
+        return store
+
+
+def test_the_next_batch_uses_the_connections_of_the_last_one() -> None:
+    target = CountedTarget(in_flight=3)
+    with StoreClient(target) as client:
+        for _ in range(2):
+            with client.batch(3) as batch:
+                written = [batch.put(f"k{number}", b"v") for number in range(20)]
+            for one in written:
+                one.answered()
+        found = {result.text for result in client.scan("k1")}
+        assert found == {"k1", *(f"k{number}" for number in range(10, 20))}
+        assert (len(target.opened), target.closed) == (3, [])
+    assert sorted(map(id, target.closed)) == sorted(map(id, target.opened))

@@ -1,0 +1,84 @@
+"""After the workload, a check compares the target's replicas and deletes its keys."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from kvctl.check import Guarantee, Result
+from kvctl.check.verdict import Verdict
+from kvctl.harness import phases, runner
+from kvctl.harness.options import Plan
+from kvctl_node.errors import UnavailableError
+from tests.unit.harness.memory_target import MemoryTarget
+
+Check = Callable[..., Verdict]
+
+
+@pytest.fixture
+def target() -> MemoryTarget:
+    target = MemoryTarget()
+    target.promised = frozenset({Guarantee.DURABILITY, Guarantee.CONVERGENCE})
+    return target
+
+
+@pytest.fixture
+def check(target: MemoryTarget, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Check:
+    """Return a function that runs a short check on `target` as if it were an external store."""
+    monkeypatch.setattr(phases, "LOOK_EVERY_S", 0.01)
+    monkeypatch.setattr(runner, "target_at", lambda url, asked: target)
+    plan = Plan(workload="set", seed=1, seconds=600, clients=2, rate_hz=2000, target="memory")
+    return lambda **options: (
+        runner.run_check(
+            plan, out=tmp_path / "run", is_load_over=lambda: target.writes > 20, **options
+        ).verdict
+    )
+
+
+def live_keys(target: MemoryTarget) -> list[str]:
+    return [key for key, versions in target.versions.items() if any(versions.values())]
+
+
+def test_divergent_replicas_violate_convergence_although_the_final_reads_agree(
+    target: MemoryTarget, check: Check
+) -> None:
+    def first_key(keys: Sequence[str]) -> Sequence[str]:
+        return keys[:1]
+
+    target.divergent_keys = first_key
+    verdict = check()
+    assert [violation.guarantee for violation in verdict.violations] == [Guarantee.CONVERGENCE]
+    assert "the replicas of check-" in verdict.why
+
+
+def test_convergence_is_inconclusive_if_the_replicas_cannot_be_compared(
+    target: MemoryTarget, check: Check
+) -> None:
+    target.divergent_keys = Mock(side_effect=UnavailableError("no trace"))
+    verdict = check()
+    assert verdict.result is Result.UNKNOWN
+    assert "the replicas were not compared: no trace" in verdict.why
+
+
+def test_keys_are_deleted_even_if_the_run_is_interrupted(
+    target: MemoryTarget, check: Check
+) -> None:
+    target.settle = Mock(side_effect=KeyboardInterrupt)
+    with pytest.raises(KeyboardInterrupt):
+        check()
+    assert target.versions
+    assert not live_keys(target)
+
+
+def test_keys_that_cannot_be_deleted_are_reported_without_changing_the_verdict(
+    target: MemoryTarget, check: Check
+) -> None:
+    target.open_cleanup_store = Mock(side_effect=UnavailableError("connection refused"))
+    warnings: list[str] = []
+    assert check(on_warning=warnings.append).result is Result.VALID
+    [warning] = warnings
+    assert repr(live_keys(target)[0][: len("check-000000-")]) in warning
+    assert warning.endswith("connection refused")

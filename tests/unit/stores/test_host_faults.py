@@ -1,0 +1,172 @@
+"""Bad disks and wrong clocks beneath a real storage engine: they hit, and damage is noticed."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from kvctl.errors import ClusterUnreachableError
+from kvctl.stores import native_faults
+from kvctl.stores.fault_schedule import DiskHarm, FaultKind, PlannedFault, draw_schedule
+from kvctl.stores.native_faults import course_of, cut_tail, flip_bit
+from kvctl_node.config import StorageConfig
+from kvctl_node.config.node_directory import DATABASE_FILE
+from kvctl_node.errors import CorruptRecordError, InvalidRequestError
+from kvctl_node.ports import Instant, Record
+from kvctl_node.protocol.machine_fault import MachineFault
+from kvctl_node.runtime.machine import MachineFaults, SystemClock
+from kvctl_node.storage.crash_points import CrashPoint
+from kvctl_node.storage.disk.free_space import free_disk_bytes
+from kvctl_node.storage.engine import SqliteStorageEngine
+
+DIES_WHILE_IT_WRITES = """
+import sys
+from pathlib import Path
+from kvctl_node.protocol.machine_fault import AFTER_A_COMMIT, MachineFault
+from tests.unit.stores.test_host_faults import machine_at, write
+machine, engine = machine_at(Path(sys.argv[1]))
+write(engine, 50)
+machine.on_command(MachineFault(dies_at=AFTER_A_COMMIT), None)
+write(engine, 1)
+"""
+
+
+def machine_at(home: Path) -> tuple[MachineFaults, SqliteStorageEngine]:
+    machine = MachineFaults(SystemClock(), partial(free_disk_bytes, home), tuple(CrashPoint))
+    engine = SqliteStorageEngine.open(
+        home,
+        StorageConfig(),
+        partitions=8,
+        free_bytes=machine.free_bytes,
+    )
+    machine.storage = engine
+    return machine, engine
+
+
+def write(engine: SqliteStorageEngine, turns: int) -> None:
+    for number in range(turns):
+        engine.put(1, f"k{number}".encode(), Record(b"x" * 1000, b"d" * 16))
+        engine.commit()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("damage", [None, flip_bit, cut_tail])
+def test_a_node_that_died_at_a_commit_doubts_its_disk_only_if_it_was_damaged(
+    damage: Callable[[Path, int], int] | None, tmp_path: Path
+) -> None:
+    done = subprocess.run([sys.executable, "-c", DIES_WHILE_IT_WRITES, str(tmp_path)], check=False)
+    assert done.returncode == -signal.SIGKILL
+    if damage is not None:
+        assert damage(tmp_path, 3) == 1
+    try:
+        _, engine = machine_at(tmp_path)
+    except CorruptRecordError:
+        assert damage is not None
+    else:
+        assert bool(engine.disk_doubt) == (damage is not None)
+        engine.close()
+
+
+def test_a_slow_and_a_full_disk_are_hit_until_they_are_mended(tmp_path: Path) -> None:
+    machine, engine = machine_at(tmp_path)
+    now = Instant(0.0, 0)
+    machine.on_command(MachineFault(commit_delay_ms=1), now)
+    write(engine, 5)
+    assert engine.accepts_writes()
+    assert machine.on_command(MachineFault(disk_full=True), now).hits == 5
+    assert machine.free_bytes() == 0
+    assert machine.on_command(MachineFault(), now).hits == 1
+    assert machine.free_bytes() > 0
+    write(engine, 1)
+    assert machine.on_command(MachineFault(), now).hits == 0
+    engine.close()
+
+
+def test_a_wrong_clock_is_wrong_by_what_was_asked_and_only_on_the_wall(tmp_path: Path) -> None:
+    clock = SystemClock()
+    machine = MachineFaults(clock, partial(free_disk_bytes, tmp_path), tuple(CrashPoint))
+    before = clock.now()
+    machine.on_command(MachineFault(clock_offset_ms=-10_000_000), before)
+    wrong = clock.now()
+    assert wrong.wall_ms < before.wall_ms - 9_000_000
+    assert wrong.monotonic_s >= before.monotonic_s
+    machine.on_command(MachineFault(), before)
+    assert clock.now().wall_ms >= before.wall_ms
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        MachineFault(dies_at="lunch"),
+        MachineFault(commit_delay_ms=-1),
+        MachineFault(clock_offset_ms=1 << 50),
+    ],
+)
+def test_a_fault_that_makes_no_sense_is_refused(fault: MachineFault, tmp_path: Path) -> None:
+    with pytest.raises(InvalidRequestError):
+        machine_at(tmp_path)[0].on_command(fault, Instant(0.0, 0))
+
+
+@pytest.mark.parametrize(("runs", "hits"), [(True, 12), (False, 0)])
+def test_a_fault_is_taken_back_from_a_node_that_answers_late(
+    runs: bool, hits: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    answers = iter([0, None, 12])
+
+    def answer(*_: object) -> int:
+        hits = next(answers)
+        if hits is None:
+            raise ClusterUnreachableError("n1 does not answer.")
+        return hits
+
+    monkeypatch.setattr(native_faults, "_set", answer)
+    cluster = Mock(running_pids=lambda: {"n1": 1} if runs else {})
+    slow = PlannedFault(0, FaultKind.DISK, 0.0, 1.0, ("n1",), delay_ms=400, harm=DiskHarm.SLOW)
+    assert [*course_of(cluster, slow)] == [0, hits]
+
+
+@pytest.mark.parametrize("opens", [True, False])
+def test_a_node_comes_back_on_its_damaged_disk_or_on_a_new_one_and_nobody_waits_until_it_serves(
+    opens: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Those who vouch for its copies may be down, and are started after it. It is damaged although
+    it died before it could answer."""
+    (tmp_path / f"{DATABASE_FILE}-wal").write_bytes(bytes(100))
+    died = Mock(side_effect=ClusterUnreachableError("n1 does not answer."))
+    monkeypatch.setattr(native_faults, "_set", died)
+    cluster = Mock()
+    cluster.directory.node = lambda _: tmp_path
+    found = cluster.status().node()
+    found.pid = None
+
+    def start(name: str, *, wait: bool) -> None:
+        assert not wait
+        found.pid = 1 if opens else None
+
+    cluster.start = start
+    bit = PlannedFault(0, FaultKind.DISK, 0.0, 1.0, ("n1",), harm=DiskHarm.BIT)
+    assert [*course_of(cluster, bit)] == [0, 1]
+    assert cluster.wipe.called == (not opens)
+
+
+@pytest.mark.parametrize("damage", [flip_bit, cut_tail])
+def test_a_node_that_another_fault_has_stopped_cleanly_has_no_log_to_damage(
+    damage: Callable[[Path, int], int], tmp_path: Path
+) -> None:
+    assert damage(tmp_path, 3) == 0
+
+
+def test_every_harm_comes_and_data_is_damaged_on_one_disk_only() -> None:
+    nodes = ("n1", "n2", "n3", "n4", "n5")
+    for seed in range(100):
+        faults = draw_schedule(seed, (FaultKind.DISK, FaultKind.KILL), nodes, 300.0)
+        harms = [DiskHarm(fault.harm) for fault in faults if fault.kind is FaultKind.DISK]
+        assert set(harms) == set(DiskHarm)
+        assert len({one.nodes for one in faults if one.harm and DiskHarm(one.harm).damages}) == 1

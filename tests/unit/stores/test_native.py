@@ -1,0 +1,39 @@
+"""What a check of somebody's own cluster demands of it, and what it leaves alone."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from kvctl.check.guarantees import Guarantee
+from kvctl.cluster.manager import Cluster
+from kvctl.errors import UndecidedError
+from kvctl.paths import cluster_directory
+from kvctl.stores.native import KvctlCluster, promises_of
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+
+
+def test_a_node_that_somebody_stopped_is_not_started_and_leaves_the_run_undecided(
+    tmp_path: Path,
+) -> None:
+    directory = cluster_directory("shop", tmp_path)
+    directory.path.mkdir(parents=True, mode=0o700)
+    directory.write_format()
+    nodes = (NodeSpec("n1"), NodeSpec("n2"))
+    directory.save(ClusterConfig(nodes, quorum=QuorumConfig(2, 1, 1), cluster_id="1" * 32))
+    cluster = Cluster(name="shop", home=tmp_path)
+    with pytest.raises(UndecidedError, match="n1, n2 are stopped") as refused:
+        KvctlCluster(cluster).settle(timeout_s=1.0)
+    assert "kvctl start n1 n2" in (refused.value.hint or "")
+    assert cluster.running_pids() == {}
+
+
+@pytest.mark.parametrize(("level", "is_recent"), [("local", False), ("quorum", True)])
+def test_reads_of_one_data_center_promise_nothing_of_writes_in_another(
+    level: str, is_recent: bool
+) -> None:
+    nodes = (NodeSpec("n1", dc="a"), NodeSpec("n2", dc="b"))
+    strict = QuorumConfig(2, 2, 2, mode="strict")
+    config = ClusterConfig(nodes, quorum=strict, replicas={"a": 1, "b": 1}, level=level)
+    assert (Guarantee.RECENCY in promises_of(config)) == is_recent

@@ -1,0 +1,90 @@
+"""What the URL of another store says, and that nobody reads a password."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from kvctl.harness.artifacts import RunDirectory
+from kvctl.harness.options import Plan
+from kvctl.stores.url import StoreUrl, parse_url, split_server, without_password
+from kvctl_node.errors import InvalidRequestError
+
+HERE = ("127.0.0.1:1",)
+
+
+@pytest.mark.parametrize(
+    ("text", "url", "shown"),
+    [
+        ("redis://127.0.0.1:1", StoreUrl("redis", HERE), "redis://127.0.0.1:1"),
+        ("redis://127.0.0.1:1/0", StoreUrl("redis", HERE, database="0"), "redis://127.0.0.1:1/0"),
+        (
+            "redis://default:a%2Fb%40c@127.0.0.1:1/12",  # as `kvctl exec` hands it out
+            StoreUrl("redis", HERE, "default", "a/b@c", "12"),
+            "redis://default@127.0.0.1:1/12",
+        ),
+        ("redis://:p/@:@127.0.0.1:1", StoreUrl("redis", HERE, "", "p/@:"), "redis://127.0.0.1:1"),
+        ("etcd://a:1/, b:2/", StoreUrl("etcd", ("a:1", "b:2")), "etcd://a:1/, b:2/"),
+        (
+            "etcd://root:pw@a:1,b:2",
+            StoreUrl("etcd", ("a:1", "b:2"), "root", "pw"),
+            "etcd://root@a:1,b:2",
+        ),
+        ("cassandra://a", StoreUrl("cassandra", ("a:9042",)), "cassandra://a"),
+        ("cassandra://[::1]", StoreUrl("cassandra", ("[::1]:9042",)), "cassandra://[::1]"),
+        ("redis://:pw@[::1]:1", StoreUrl("redis", ("[::1]:1",), "", "pw"), "redis://[::1]:1"),
+        (
+            "cassandra://fred@a,b:1,c:2/ks_1",
+            StoreUrl("cassandra", ("a:2", "b:1", "c:2"), "fred", database="ks_1"),
+            "cassandra://fred@a,b:1,c:2/ks_1",
+        ),
+    ],
+)
+def test_a_url_is_used_with_its_password_and_shown_without(
+    text: str, url: StoreUrl, shown: str
+) -> None:
+    assert parse_url(text) == url
+    assert without_password(text) == shown
+
+
+def test_a_password_can_come_from_where_the_clients_of_the_store_have_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("REDISCLI_AUTH", "secret")
+    assert parse_url("redis://a:1").password == "secret"
+    assert parse_url("redis://:other@a:1").password == "other"
+
+
+def test_a_password_on_a_command_line_is_refused_where_it_need_not_be() -> None:
+    with pytest.raises(InvalidRequestError, match="must not contain a password") as caught:
+        parse_url("cassandra://fred:secret@a")
+    assert "secret" not in caught.value.hint
+
+
+REFUSED = "redis redis:// etcd://a redis://u:secret@a:x redis://u:secret@ no://:secret@a:1"
+
+
+@pytest.mark.parametrize(
+    "text", ["", "cassandra://::1", "cassandra://[a]", "cassandra://a/café", *REFUSED.split()]
+)
+def test_a_refused_url_is_told_without_its_password(text: str) -> None:
+    with pytest.raises(InvalidRequestError, match="invalid store URL") as caught:
+        parse_url(text)
+    assert "secret" not in caught.value.message
+
+
+def test_an_ipv6_address_loses_its_brackets_for_connecting_and_is_quoted_for_the_shell() -> None:
+    assert split_server("[::1]:9042") == ("::1", 9042)
+    plan = Plan(workload="set", seed=1, target="cassandra://[::1]")
+    assert "--target 'cassandra://[::1]' " in plan.command
+
+
+def test_a_plan_is_kept_without_the_password(tmp_path: Path) -> None:
+    plan = Plan(workload="set", seed=1, target="redis://:secret@a:1/0")
+    directory = RunDirectory(tmp_path)
+    directory.make(plan)
+    [kept] = tmp_path.iterdir()
+    assert json.loads(kept.read_text())["target"] == "redis://a:1/0"
+    assert "--target redis://a:1/0 " in plan.command
