@@ -25,7 +25,7 @@ from kvctl.cli.demos.scenario import Scenario
 from kvctl.cli.invocation import GlobalOptions, all_commands, fields_of
 from kvctl.cli.manual.schemas import SCHEMAS, schema_of
 from kvctl.errors import ExitCode
-from kvctl.lab.claims.measures import MEASURES
+from kvctl.lab.assertions.metrics import MEASURES
 from kvctl.lab.steps.grammar import STEPS
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl_node.errors import StoreError

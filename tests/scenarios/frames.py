@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, PutKind
 from kvctl_node.protocol.peer_messages import PeerMessage

@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.lab import virtual_hosts
-from kvctl.lab.virtual_hosts import DeathStep, Host, VirtualHosts
+from kvctl.sim import hosts
+from kvctl.sim.hosts import DeathStep, Host, VirtualHosts
 from kvctl_node.causality import recent_requests, siblings
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.recent_requests import Applied, RecentRequests
@@ -318,7 +318,7 @@ def restored_backup_is_taken_for_a_crash(patch: pytest.MonkeyPatch) -> None:
     def open_regardless(storage: StorageEngine, **options: Any) -> NodeIdentity:
         return open_identity(storage, **{**options, "disk_doubt": ""})
 
-    patch.setattr(virtual_hosts, "open_identity", open_regardless)
+    patch.setattr(hosts, "open_identity", open_regardless)
 
 
 def old_disk_is_not_screened(patch: pytest.MonkeyPatch) -> None:

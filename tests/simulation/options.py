@@ -15,7 +15,7 @@ from enum import Enum
 
 import msgspec
 
-from kvctl.lab.virtual_network import LinkQuality
+from kvctl.sim.network import LinkQuality
 from kvctl_node.config import (
     ClusterConfig,
     LimitsConfig,

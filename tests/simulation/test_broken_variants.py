@@ -15,7 +15,7 @@ from itertools import permutations
 import msgspec
 import pytest
 
-from kvctl.lab.virtual_network import LinkQuality
+from kvctl.sim.network import LinkQuality
 from kvctl_node.config import QuorumConfig, RepairConfig
 from tests.simulation import broken_variants as variants
 from tests.simulation.broken_variants import Variant

@@ -19,8 +19,8 @@ from kvctl.dashboard.tui.lookups import Lookups
 from kvctl.dashboard.view.feeds.live_feed import LiveFeed
 from kvctl.dashboard.view.feeds.process_lookup import ProcessLookup
 from kvctl.dashboard.view.picture.state import ClusterView
-from kvctl.lab.screen.lab_app import LabApp
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.session import Run
+from kvctl.lab.tui.app import LabApp
 
 PICTURES = Path(__file__).parent / "pictures"
 SIZE = (120, 35)

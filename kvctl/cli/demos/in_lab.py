@@ -16,8 +16,8 @@ import msgspec
 from kvctl.cli.demos.command import CommandResult, run_here
 from kvctl.cli.demos.runner import Audience, Runner
 from kvctl.cli.demos.scenario import Scenario, ScenarioCluster
-from kvctl.lab.shell.shell import LabShell
-from kvctl.lab.steps.run import Run
+from kvctl.lab.cli_emulator.commands import LabShell
+from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import read_settings
 from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import ConfigError, InvalidRequestError

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from kvctl.lab.claims.claim import Finding
+from kvctl.lab.assertions.parser import Finding
 from kvctl.lab.puzzles.puzzle import Puzzle
-from kvctl.lab.steps.run import HERE, Run, Taken
+from kvctl.lab.steps.args import StepError
+from kvctl.lab.steps.session import HERE, Run, Taken
 from kvctl.lab.steps.settings import CLUSTER, read_settings
-from kvctl.lab.steps.usage import StepError
 
 
 class Attempt:

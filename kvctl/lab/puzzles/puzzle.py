@@ -21,7 +21,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from kvctl.lab.claims.claim import Claim, read_claim
+from kvctl.lab.assertions.parser import Claim, read_claim
 from kvctl.lab.steps.script import Script, read_script
 from kvctl_node.errors import InvalidRequestError
 

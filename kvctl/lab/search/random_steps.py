@@ -7,8 +7,8 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from kvctl.lab.steps.air import quoted
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.in_flight import quoted
+from kvctl.lab.steps.session import Run
 
 CLIENTS = ("", "", " --as ann")
 """Nearly always it is the same client."""

@@ -10,10 +10,10 @@ import random
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from kvctl.lab.claims.claim import Claim
+from kvctl.lab.assertions.parser import Claim
 from kvctl.lab.search.random_steps import RandomSteps
-from kvctl.lab.search.shortening import shorten
-from kvctl.lab.steps.run import Run
+from kvctl.lab.search.shrink import shorten
+from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import Settings
 from kvctl_node.errors import StoreError
 

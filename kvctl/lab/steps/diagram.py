@@ -22,8 +22,8 @@ from textwrap import wrap
 
 from kvctl.dashboard.view.drawing.sequence_diagram import DETAILS_CHARS, mermaid_text
 from kvctl.lab.steps.journal import Entry, EntryKind
-from kvctl.lab.steps.message_words import listed
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.message_labels import listed
+from kvctl.lab.steps.session import Run
 
 LINES_MAX = 4
 """Of one sentence; a value may be much longer."""

@@ -12,7 +12,7 @@ from itertools import groupby
 
 import msgspec
 
-from kvctl.lab.steps.message_words import Told, listed
+from kvctl.lab.steps.message_labels import Told, listed
 
 EVENTS_MAX = 40
 """Lines per step. Longer reports omit the middle, because the outcome is usually at the end."""

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from kvctl.errors import RefutedError
 from kvctl.lab.steps.grammar import read_step
-from kvctl.lab.steps.run import HERE, Run, Taken
+from kvctl.lab.steps.session import HERE, Run, Taken
 from kvctl.lab.steps.settings import CLUSTER, Settings, read_settings
 from kvctl_node.errors import InvalidRequestError, StoreError
 

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from kvctl.lab.steps.air import quoted
+from kvctl.lab.steps.in_flight import quoted
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.config_file import parse_config
 from kvctl_node.config.data_centers import majority, usual_replicas

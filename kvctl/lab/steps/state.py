@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from kvctl.lab.steps.message_words import text_of
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.message_labels import text_of
+from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
-from kvctl.lab.virtual_hosts import Host
 from kvctl.schemas.lab import LabCopy, LabDocument, LabMessage, LabNode, LabStep
+from kvctl.sim.hosts import Host
 from kvctl_node.causality.causal_context import fold_version
 from kvctl_node.causality.siblings import decode_object
 

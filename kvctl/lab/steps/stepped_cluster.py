@@ -19,14 +19,14 @@ from kvctl.cluster.membership.change_request import WantedChange
 from kvctl.cluster.membership.finalize import dispensable
 from kvctl.cluster.membership.readmit import are_disks_known, forced_admission
 from kvctl.cluster.node_selectors import check_names
-from kvctl.lab.steps.air import Flight
+from kvctl.lab.steps.admin_client import LabNodes
+from kvctl.lab.steps.args import StepError
+from kvctl.lab.steps.in_flight import Flight
 from kvctl.lab.steps.journal import Entry, EntryKind
-from kvctl.lab.steps.lab_nodes import LabNodes
-from kvctl.lab.steps.message_words import GOSSIP, listed, text_of
-from kvctl.lab.steps.usage import StepError
-from kvctl.lab.steps.watched_cluster import CRASH_POINTS, WatchedCluster
-from kvctl.lab.virtual_client import VirtualClient
-from kvctl.lab.virtual_hosts import WALL_START_MS, DeathStep
+from kvctl.lab.steps.message_labels import GOSSIP, listed, text_of
+from kvctl.lab.steps.traced_cluster import CRASH_POINTS, WatchedCluster
+from kvctl.sim.client import VirtualClient
+from kvctl.sim.hosts import WALL_START_MS, DeathStep
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import counted
 from kvctl_node.config import NodeSpec

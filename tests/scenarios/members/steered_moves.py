@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.config import RepairConfig
 from kvctl_node.ownership.ring.server import Server
 from kvctl_node.ownership.topology.cluster_map import ClusterMap, Goal

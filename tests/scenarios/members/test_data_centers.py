@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.config import LimitsConfig
 from kvctl_node.config.data_centers import Level
 from kvctl_node.errors import FailureKind

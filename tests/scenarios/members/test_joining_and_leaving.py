@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.ownership.topology.cluster_map import Phase
 from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, ChangesAnswer

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.config import QuorumConfig
 from kvctl_node.core.admission import OF_PUTS_AND_GETS
 from kvctl_node.errors import FailureKind

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.config.data_centers import Level
 from kvctl_node.ownership.topology.cluster_map import Goal
 from kvctl_node.ownership.topology.placement import by_center

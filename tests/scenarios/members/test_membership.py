@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.membership.failure_detector import Belief
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import PutDone

@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.ownership.topology.cluster_map import ClusterMap, Phase

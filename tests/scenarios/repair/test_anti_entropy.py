@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.siblings import decode_object, encode_object
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.client_messages import PutDone, PutKind

@@ -6,7 +6,7 @@ a copy must not say that it has it: the sender would drop its own.
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.siblings import digest_of
 from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.repair_messages import (

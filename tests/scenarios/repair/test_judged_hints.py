@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.config.data_centers import Level
 from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.config import RepairConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone, PutKind, RepairMode

@@ -3,7 +3,7 @@
 import pytest
 
 from kvctl.dashboard.view.questions.merkle_descent import Level, TreePosition, children_of, keys_of
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import MERKLE_HASHES, MERKLE_KEYS
 from tests.scenarios.answers import failure_of

@@ -4,8 +4,8 @@ import dataclasses
 
 import pytest
 
-from kvctl.lab.memory_storage_engine import DiskImage
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.memory_storage import DiskImage
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Position

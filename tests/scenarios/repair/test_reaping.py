@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.siblings import decode_object, encode_object
 from kvctl_node.config import RepairConfig, TimingConfig
 from kvctl_node.ports import Instant

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import PingAck

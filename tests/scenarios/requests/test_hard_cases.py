@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
-from kvctl.lab.virtual_network import LinkQuality
+from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.network import LinkQuality
 from kvctl_node.causality.siblings import decode_context, decode_object
 from kvctl_node.config import RepairConfig
 from kvctl_node.errors import FailureKind

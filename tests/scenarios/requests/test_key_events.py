@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvctl.cli.commands.observe.logs import is_about
 from kvctl.dashboard.view.questions.key_story import sentence_of, told, writes_in
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import PutDone, PutKind

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from kvctl.lab import virtual_hosts
-from kvctl.lab.memory_storage_engine import MemoryStorageEngine
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim import hosts
+from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.siblings import Sibling, StoredObject, encode_object
 from kvctl_node.config import LimitsConfig
@@ -117,7 +117,7 @@ def test_what_has_the_same_answer_shares_a_reply(
         sent.extend(decode_replies(data))
         return decode_each_reply(data)
 
-    monkeypatch.setattr(virtual_hosts, "decode_each_reply", decode)
+    monkeypatch.setattr(hosts, "decode_each_reply", decode)
     ask(cluster, *puts(cluster, *KEYS[:3], kind=PutKind.BLIND))
     new = puts(cluster, *KEYS[3:], kind=PutKind.BLIND)
     old = puts(cluster, *KEYS[:3], value="w", kind=PutKind.BLIND)

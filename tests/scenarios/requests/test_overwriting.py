@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
 from kvctl_node.causality.recent_requests import RecentRequests, decode_recent, encode_recent
 from kvctl_node.causality.siblings import Sibling, StoredObject, decode_object

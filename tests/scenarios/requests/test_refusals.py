@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientScan
 from tests.scenarios.answers import failure_of

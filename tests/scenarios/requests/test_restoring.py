@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.restored_object import KeptObject, encode_kept

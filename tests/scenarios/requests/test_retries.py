@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.siblings import decode_context
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind

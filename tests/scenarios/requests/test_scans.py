@@ -2,8 +2,8 @@
 
 import pytest
 
-from kvctl.lab.memory_storage_engine import MemoryStorageEngine
-from kvctl.lab.virtual_cluster import VirtualCluster, done
+from kvctl.sim.cluster import VirtualCluster, done
+from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.siblings import decode_object
 from kvctl_node.config.data_centers import Level
 from kvctl_node.errors import FailureKind

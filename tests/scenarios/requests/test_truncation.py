@@ -1,6 +1,6 @@
 """Shortening a clock: never while a copy from before a delete may be left somewhere."""
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.siblings import decode_object
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.protocol.client_messages import PutDone

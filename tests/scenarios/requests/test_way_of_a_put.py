@@ -15,7 +15,7 @@ from types import FrameType
 import pytest
 
 import kvctl_node
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import Record
 from kvctl_node.storage.engine import SqliteStorageEngine

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.protocol.client_messages import ClientAdmin, Failed, GetDone, PutDone, PutKind
 from kvctl_node.requests.traces.observer import LEASE_S
 from kvctl_node.requests.traces.operations import BURST_MAX, KEPT_MAX

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kvctl.lab.steps.run import Run, Taken
+from kvctl.lab.steps.args import StepError
+from kvctl.lab.steps.session import Run, Taken
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
-from kvctl.lab.steps.usage import StepError
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut
 from tests.simulation.simulation import CONVERGENCE_S_MAX

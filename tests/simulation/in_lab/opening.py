@@ -9,8 +9,8 @@ from string import ascii_lowercase
 import msgspec
 
 from kvctl.check.shrink import fewest
-from kvctl.lab.search.shortening import play_until, shorten
-from kvctl.lab.steps.message_words import text_of
+from kvctl.lab.search.shrink import play_until, shorten
+from kvctl.lab.steps.message_labels import text_of
 from kvctl.lab.steps.script import HERE
 from kvctl.lab.steps.settings import Settings, read_settings
 from kvctl_node.errors import StoreError

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from itertools import count, pairwise
 from typing import NamedTuple
 
-from kvctl.lab.steps.air import Flight
 from kvctl.lab.steps.grammar import read_step
+from kvctl.lab.steps.in_flight import Flight
 from kvctl.lab.steps.settings import Settings
 from kvctl_node.errors import StoreError
 from tests.simulation.in_lab.judged_run import JudgedRun

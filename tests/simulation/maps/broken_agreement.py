@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.lab.memory_storage_engine import DiskImage
+from kvctl.sim.memory_storage import DiskImage
 from kvctl_node.membership.agreement import agreement, next_map, proposal
 from kvctl_node.membership.agreement.agreement import Agreement
 from kvctl_node.membership.agreement.map_chain import MapChain

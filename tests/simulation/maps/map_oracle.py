@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from kvctl.lab.memory_storage_engine import MemoryStorageEngine
+from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.membership.agreement.agreement import Agreement
 from kvctl_node.membership.identity import CLUSTER_MAP, MAP_IN_DOUBT
 from kvctl_node.ownership.ring.partition_map import Row

@@ -13,7 +13,7 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from kvctl.lab.memory_storage_engine import DiskImage, MemoryStorageEngine
+from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.errors import ProtocolError
 from kvctl_node.membership.agreement.agreement import Agreement
 from kvctl_node.membership.agreement.map_chain import MapChain

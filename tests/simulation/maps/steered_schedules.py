@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Collection
 
-from kvctl.lab.memory_storage_engine import DiskImage
+from kvctl.sim.memory_storage import DiskImage
 from kvctl_node.ownership.topology.cluster_map import ClusterMap, Goal, Phase
 from kvctl_node.ownership.topology.placement import Placement
 from kvctl_node.ownership.topology.steps import begin, declare_lost

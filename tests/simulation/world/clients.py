@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from kvctl.lab.virtual_hosts import WALL_START_MS
+from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.siblings import decode_context, decode_object, encode_context

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from kvctl.lab.memory_storage_engine import MemoryStorageEngine
+from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.causal_context import Dot
 from kvctl_node.causality.recent_requests import decode_recent
 from kvctl_node.causality.siblings import Sibling, StoredObject

@@ -14,8 +14,8 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING
 
-from kvctl.lab.memory_storage_engine import DiskImage
-from kvctl.lab.virtual_network import LinkQuality
+from kvctl.sim.memory_storage import DiskImage
+from kvctl.sim.network import LinkQuality
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.siblings import decode_context, decode_object, encode_context

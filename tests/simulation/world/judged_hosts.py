@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from kvctl.lab.memory_storage_engine import DiskImage
-from kvctl.lab.virtual_hosts import Host, VirtualHosts
+from kvctl.sim.hosts import Host, VirtualHosts
+from kvctl.sim.memory_storage import DiskImage
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.node import Node
 from kvctl_node.ownership.ring.key_hash import partition_of

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from kvctl.lab.virtual_hosts import Host
+from kvctl.sim.hosts import Host
 from kvctl_node.core.node import Node
 from kvctl_node.ownership.topology.cluster_map import ClusterMap, Phase
 from kvctl_node.ownership.topology.steps import why_illegal

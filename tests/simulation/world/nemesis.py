@@ -10,9 +10,9 @@ import random
 from collections.abc import Callable
 from functools import partial
 
-from kvctl.lab.memory_storage_engine import DiskImage
-from kvctl.lab.virtual_hosts import DeathStep
-from kvctl.lab.virtual_network import Link, LinkQuality
+from kvctl.sim.hosts import DeathStep
+from kvctl.sim.memory_storage import DiskImage
+from kvctl.sim.network import Link, LinkQuality
 from tests.simulation.options import Fault, Options
 from tests.simulation.world.member_changes import MemberChanges
 from tests.simulation.world.noted_hosts import NotedHosts

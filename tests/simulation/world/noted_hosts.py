@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, NamedTuple
 
-from kvctl.lab.memory_storage_engine import DiskImage
-from kvctl.lab.steps.air import quoted
-from kvctl.lab.virtual_network import Link
+from kvctl.lab.steps.in_flight import quoted
+from kvctl.sim.memory_storage import DiskImage
+from kvctl.sim.network import Link
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.config import ClusterConfig

@@ -8,9 +8,9 @@ import pytest
 from textual.events import Key
 
 from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
-from kvctl.lab.screen.lab_app import LabApp
-from kvctl.lab.screen.lab_page import MESSAGES_SHOWN
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.session import Run
+from kvctl.lab.tui.app import LabApp
+from kvctl.lab.tui.page import MESSAGES_SHOWN
 from tests.tui.dashboard_pilot import Dashboard, run_app
 
 
@@ -109,7 +109,7 @@ def test_the_first_step_back_after_opening_repeats_nothing(monkeypatch: pytest.M
     run = Run(None, ["put cart apples", "time 1s", "settle"])
     LabApp(run)
     repeated: list[str] = []
-    monkeypatch.setattr("kvctl.lab.steps.run._apply", lambda _, line: repeated.append(line))
+    monkeypatch.setattr("kvctl.lab.steps.session._apply", lambda _, line: repeated.append(line))
     run.back()
     assert (run.cluster.steps, repeated) == (2, [])
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import Progress
 from kvctl.lab.puzzles.puzzle import puzzle_named
-from kvctl.lab.screen.puzzle_app import PuzzleApp
+from kvctl.lab.tui.puzzle_app import PuzzleApp
 from tests.tui.dashboard_pilot import Dashboard, run_app
 
 

@@ -10,8 +10,8 @@ from kvctl.cli.demos.in_lab import run_of, runner_in
 from kvctl.cli.demos.library import scenario_names, shipped_scenario
 from kvctl.cli.demos.runner import Audience
 from kvctl.cli.demos.scenario import ScenarioCluster
-from kvctl.lab.shell.shell import LabShell
-from kvctl.lab.steps.run import Run
+from kvctl.lab.cli_emulator.commands import LabShell
+from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import read_settings
 from kvctl_node.errors import ConfigError
 

@@ -9,8 +9,8 @@ import pytest
 
 from kvctl.lab.examples import EXAMPLES, example_text, summary_of
 from kvctl.lab.steps.diagram import draw
-from kvctl.lab.steps.run import Run
 from kvctl.lab.steps.script import read_script
+from kvctl.lab.steps.session import Run
 
 SHOWN = {
     "gossip": "n1 received newer heartbeats for n2 and n3",

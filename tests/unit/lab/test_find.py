@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from kvctl.check.shrink import fewest
-from kvctl.lab.claims.claim import Claim, read_claim
+from kvctl.lab.assertions.parser import Claim, read_claim
 from kvctl.lab.search.search import find
-from kvctl.lab.search.shortening import play_until, shorten
-from kvctl.lab.steps.run import Run
+from kvctl.lab.search.shrink import play_until, shorten
+from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import read_settings
 from kvctl_node.errors import StoreError
 

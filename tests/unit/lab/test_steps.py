@@ -13,8 +13,8 @@ import pytest
 from kvctl.lab.examples import EXAMPLES, example_text
 from kvctl.lab.steps.diagram import draw
 from kvctl.lab.steps.journal import EVENTS_MAX, Entry, EntryKind, event_lines
-from kvctl.lab.steps.run import FOLLOWERS, Run
 from kvctl.lab.steps.script import ScriptError, read_script
+from kvctl.lab.steps.session import FOLLOWERS, Run
 from kvctl.lab.steps.settings import read_settings
 from kvctl.lab.steps.state import document_of
 from kvctl_node.errors import StoreError
@@ -238,7 +238,7 @@ def test_steps_back_that_were_prepared_repeat_nothing(monkeypatch: pytest.Monkey
     while run.prepare():  # as the dashboard does while nothing happens
         pass
     repeated: list[str] = []
-    monkeypatch.setattr("kvctl.lab.steps.run._apply", lambda _, line: repeated.append(line))
+    monkeypatch.setattr("kvctl.lab.steps.session._apply", lambda _, line: repeated.append(line))
     for _ in range(FOLLOWERS):
         run.back()
         assert run.cluster.steps == len(run.taken)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.lab.screen.lab_lookups import LabLookups
-from kvctl.lab.screen.lab_view import view_of
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.session import Run
+from kvctl.lab.tui.lookups import LabLookups
+from kvctl.lab.tui.view import view_of
 
 
 def test_the_log_has_what_the_nodes_tell_and_goes_back_with_the_run() -> None:

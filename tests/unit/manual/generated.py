@@ -32,7 +32,7 @@ from kvctl.errors import ExitCode
 from kvctl.gateway.dispatch import COMMANDS as REDIS_COMMANDS
 from kvctl.gateway.dispatch import REASONS
 from kvctl.harness.workloads import WORKLOADS
-from kvctl.lab.claims.measures import MEASURES
+from kvctl.lab.assertions.metrics import MEASURES
 from kvctl.lab.examples import EXAMPLES, summary_of
 from kvctl.lab.steps.grammar import STEPS
 from kvctl.manual.pages import page_files

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.lab.memory_storage_engine import MemoryStorageEngine
+from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.membership.identity import (
     EPOCHS_UNSEEN,

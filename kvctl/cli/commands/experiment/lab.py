@@ -15,15 +15,15 @@ from kvctl.cli.options import NODE_COUNT, known_settings
 from kvctl.cli.parameters import Between, Names
 from kvctl.cluster.config.diff import CHANGEABLE
 from kvctl.errors import ExitCode
-from kvctl.lab.claims.claim import read_claim
+from kvctl.lab.assertions.parser import read_claim
 from kvctl.lab.examples import EXAMPLES, example_text
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import Progress as Solved
 from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, puzzle_named
 from kvctl.lab.search.search import find
 from kvctl.lab.steps.diagram import draw
-from kvctl.lab.steps.run import Taken
 from kvctl.lab.steps.script import Script, read_script
+from kvctl.lab.steps.session import Taken
 from kvctl.lab.steps.settings import read_settings
 from kvctl.lab.steps.state import document_of, messages_of
 from kvctl.schemas.lab import LabPuzzle, LabPuzzles, LabStep, LabWay
@@ -87,7 +87,7 @@ def open_lab(
         _play(run.out, steps)
         return
     check_terminal()
-    from kvctl.lab.screen.lab_app import LabApp  # noqa: PLC0415 - Textual takes half a second
+    from kvctl.lab.tui.app import LabApp  # noqa: PLC0415 - Textual takes half a second
 
     LabApp(steps.opened()).run()
 
@@ -220,7 +220,7 @@ def work_on_puzzles(
         return _try_steps(run.out, puzzle, solved)
     else:
         check_terminal()
-        from kvctl.lab.screen.puzzle_app import PuzzleApp  # noqa: PLC0415 - Textual takes a while
+        from kvctl.lab.tui.puzzle_app import PuzzleApp  # noqa: PLC0415 - Textual takes a while
 
         PuzzleApp(Attempt(puzzle), solved).run()
     return ExitCode.DONE

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvctl.lab.memory_storage_engine import MemoryStorageEngine
+from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.siblings import EMPTY_OBJECT, encode_object, put_version
 from kvctl_node.ownership.ring.key_hash import leaf_of, partition_of

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.siblings import EMPTY_OBJECT, digest_of, encode_object, put_version
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.peer_messages import (

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.lab.memory_storage_engine import MemoryStorageEngine
+from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import HintedKey, Position, Record, StorageEngine, StoredEntry
 from kvctl_node.storage.background import housekeeping

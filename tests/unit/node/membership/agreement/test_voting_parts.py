@@ -7,7 +7,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from kvctl.lab.memory_storage_engine import DiskImage, MemoryStorageEngine
+from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.membership.agreement.map_chain import MapChain
 from kvctl_node.membership.agreement.member_reports import MemberReports
 from kvctl_node.ownership.topology.cluster_map import ClusterMap

@@ -30,12 +30,12 @@ from kvctl.dashboard.view.picture.state import (
     ClusterView,
     LoadSample,
 )
-from kvctl.lab.claims.client_log import LoggedReply, LoggedRequest
-from kvctl.lab.steps.lab_nodes import LabNodes
-from kvctl.lab.steps.message_words import text_of
-from kvctl.lab.steps.run import Run
+from kvctl.lab.assertions.history import LoggedReply, LoggedRequest
+from kvctl.lab.steps.admin_client import LabNodes
+from kvctl.lab.steps.message_labels import text_of
+from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
-from kvctl.lab.virtual_hosts import WALL_START_MS
+from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.protocol.admin_messages import (
     CHANGES,
     FAULTS,

@@ -21,13 +21,13 @@ from kvctl.cluster.membership.change_request import (
 )
 from kvctl.cluster.node_selectors import nodes_by_center
 from kvctl.errors import RefutedError
-from kvctl.lab.claims.claim import read_claim
-from kvctl.lab.steps.air import Flight, quoted
-from kvctl.lab.steps.message_words import GROUPS
+from kvctl.lab.assertions.parser import read_claim
+from kvctl.lab.steps.args import StepError, Words
+from kvctl.lab.steps.in_flight import Flight, quoted
+from kvctl.lab.steps.message_labels import GROUPS
 from kvctl.lab.steps.settings import read_pairs
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
-from kvctl.lab.steps.usage import StepError, Words
-from kvctl.lab.virtual_hosts import DeathStep
+from kvctl.sim.hosts import DeathStep
 from kvctl.text.durations import format_duration, parse_duration
 from kvctl.text.plural import counted
 from kvctl_node.causality.siblings import is_deleted

@@ -16,9 +16,9 @@ from enum import Enum
 
 import msgspec
 
-from kvctl.lab.memory_storage_engine import DiskImage, MemoryStorageEngine
-from kvctl.lab.virtual_network import VirtualNetwork
-from kvctl.lab.virtual_time import VirtualTime
+from kvctl.sim.clock import VirtualTime
+from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
+from kvctl.sim.network import VirtualNetwork
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.core.node import Node
 from kvctl_node.errors import StorageError

@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 
 from kvctl.check.guarantees import Guarantee
 from kvctl.cluster.node_selectors import check_names
-from kvctl.lab.claims.judgement import describe, judge
-from kvctl.lab.steps.message_words import HINTS, MERKLE, REQUESTS, copy_text, listed
-from kvctl.lab.steps.watched_cluster import WatchedCluster
+from kvctl.lab.assertions.checkers import describe, judge
+from kvctl.lab.steps.message_labels import HINTS, MERKLE, REQUESTS, copy_text, listed
+from kvctl.lab.steps.traced_cluster import WatchedCluster
 from kvctl.text.plural import counted
 from kvctl_node.causality.siblings import decode_object
 from kvctl_node.ownership.ring.key_hash import partition_of

@@ -12,12 +12,12 @@ from kvctl.cluster.membership.progress import changes_document
 from kvctl.cluster.monitoring.models import DEAD, JOINING, LEAVING, PAUSED, UP
 from kvctl.cluster.monitoring.ownership import ring_document
 from kvctl.errors import ExitCode, WaitTimeoutError
-from kvctl.lab.shell.outcome import Outcome
-from kvctl.lab.steps.lab_nodes import LabNodes
-from kvctl.lab.steps.run import Run
-from kvctl.lab.steps.usage import Words
-from kvctl.lab.virtual_hosts import Host
+from kvctl.lab.cli_emulator.result import Outcome
+from kvctl.lab.steps.admin_client import LabNodes
+from kvctl.lab.steps.args import Words
+from kvctl.lab.steps.session import Run
 from kvctl.schemas.cluster import ChangesDocument, NodeDocument, PlanDocument, StatusDocument
+from kvctl.sim.hosts import Host
 from kvctl.text.node_names import split_list
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError

@@ -19,8 +19,8 @@ from kvctl.check.guarantees import Guarantee
 from kvctl.check.history.operation import Operation, Outcome
 from kvctl.check.models import MODELS
 from kvctl.check.verdict import Finding, Violation
-from kvctl.lab.claims.client_log import ClientLog, LoggedReply, LoggedRequest
-from kvctl.lab.steps.message_words import NOTHING, text_of
+from kvctl.lab.assertions.history import ClientLog, LoggedReply, LoggedRequest
+from kvctl.lab.steps.message_labels import NOTHING, text_of
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.siblings import decode_context, decode_object
 from kvctl_node.protocol.client_messages import (

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kvctl.errors import ExitCode, RefutedError, exit_code_of
-from kvctl.lab.claims.claim import read_claim
-from kvctl.lab.steps.run import Run
+from kvctl.lab.assertions.parser import read_claim
 from kvctl.lab.steps.script import read_script
+from kvctl.lab.steps.session import Run
 from kvctl_node.errors import StoreError
 
 LOSE_THE_ONLY_DISK = """\

@@ -21,13 +21,13 @@ from kvctl.dashboard.tui.pages.page import Page
 from kvctl.dashboard.tui.widgets.glyphs import BAD, DIM, OK
 from kvctl.dashboard.tui.widgets.story_pane import Story
 from kvctl.dashboard.view.picture.observation import Observation
-from kvctl.lab.screen.idle_work import IdleWork
-from kvctl.lab.screen.lab_lookups import LabLookups
-from kvctl.lab.screen.lab_page import LabPage
-from kvctl.lab.screen.lab_view import LabFeed
-from kvctl.lab.steps.air import quoted
 from kvctl.lab.steps.grammar import STEPS
-from kvctl.lab.steps.run import Run, Taken
+from kvctl.lab.steps.in_flight import quoted
+from kvctl.lab.steps.session import Run, Taken
+from kvctl.lab.tui.lookups import LabLookups
+from kvctl.lab.tui.page import LabPage
+from kvctl.lab.tui.precompute import IdleWork
+from kvctl.lab.tui.view import LabFeed
 from kvctl.text.plural import counted
 from kvctl_node.errors import StoreError
 

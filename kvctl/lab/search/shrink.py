@@ -12,7 +12,7 @@ from itertools import groupby
 from typing import TypeVar
 
 from kvctl.check.shrink import fewest
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.stepped_cluster import STEP_S
 from kvctl.text.durations import parse_duration
 from kvctl_node.errors import StoreError

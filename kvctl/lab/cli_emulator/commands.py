@@ -20,17 +20,17 @@ from kvctl.cluster.monitoring.wait import parse_condition
 from kvctl.cluster.node_selectors import nodes_by_center, nodes_meant
 from kvctl.cluster.repair import hints_document
 from kvctl.errors import ExitCode, WaitTimeoutError
-from kvctl.lab.shell.lab_faults import LabFaults
-from kvctl.lab.shell.lab_members import LabMembers
-from kvctl.lab.shell.outcome import Outcome, failure
-from kvctl.lab.steps.air import quoted
-from kvctl.lab.steps.lab_nodes import LabNodes
-from kvctl.lab.steps.message_words import copy_text
-from kvctl.lab.steps.run import Run
-from kvctl.lab.steps.usage import Words, read_words
-from kvctl.lab.virtual_cluster import done
+from kvctl.lab.cli_emulator.faults import LabFaults
+from kvctl.lab.cli_emulator.members import LabMembers
+from kvctl.lab.cli_emulator.result import Outcome, failure
+from kvctl.lab.steps.admin_client import LabNodes
+from kvctl.lab.steps.args import Words, read_words
+from kvctl.lab.steps.in_flight import quoted
+from kvctl.lab.steps.message_labels import copy_text
+from kvctl.lab.steps.session import Run
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument
 from kvctl.schemas.replication import RepairDocument
+from kvctl.sim.cluster import done
 from kvctl.text.command_hints import wants_json
 from kvctl.text.node_names import split_list
 from kvctl_node.causality.context_token import token_to_text

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from kvctl.client.request import Pending, PendingGet, PendingPut, error_of_refusal
 from kvctl.client.topology import ClusterMap
-from kvctl.lab.virtual_cluster import VirtualCluster
+from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import IndeterminateError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, Failed, PutKind
 

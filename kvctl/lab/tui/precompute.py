@@ -11,7 +11,7 @@ import asyncio
 import gc
 import time
 
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.session import Run
 
 DRAWN_AFTER_S = 0.1
 """By then the last step is on the screen."""

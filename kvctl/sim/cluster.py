@@ -20,7 +20,7 @@ import msgspec
 
 from kvctl.client.request import Place
 from kvctl.client.topology import ClusterMap, map_from_description
-from kvctl.lab.virtual_hosts import VirtualHosts
+from kvctl.sim.hosts import VirtualHosts
 from kvctl_node.config import (
     ClusterConfig,
     LimitsConfig,

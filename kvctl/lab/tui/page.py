@@ -23,9 +23,9 @@ from kvctl.dashboard.tui.widgets.glyphs import DIM, OK, WARN
 from kvctl.dashboard.tui.widgets.key_names import Key
 from kvctl.dashboard.tui.widgets.tables.fixed_table import REST, Cell, Column, FixedTable, Row
 from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
-from kvctl.lab.steps.air import Flight
-from kvctl.lab.steps.message_words import copy_text, text_of, versions_in
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.in_flight import Flight
+from kvctl.lab.steps.message_labels import copy_text, text_of, versions_in
+from kvctl.lab.steps.session import Run
 
 STEPS_SHOWN = 30
 NEXT_SHOWN = 3

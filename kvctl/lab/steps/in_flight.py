@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.lab.steps.message_words import WORDS, Told
+from kvctl.lab.steps.message_labels import WORDS, Told
 from kvctl_node.protocol.peer_messages import PeerMessage
 
 _LINK = re.compile(r"(?P<sender>[\w-]*)>(?P<receiver>[\w-]*)")

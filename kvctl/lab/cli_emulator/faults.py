@@ -9,9 +9,9 @@ from msgspec.structs import asdict, replace
 
 from kvctl.cluster.faults.links import LinksMeant
 from kvctl.cluster.node_selectors import nodes_by_center
-from kvctl.lab.shell.outcome import Outcome
-from kvctl.lab.steps.run import Run
-from kvctl.lab.steps.usage import Words
+from kvctl.lab.cli_emulator.result import Outcome
+from kvctl.lab.steps.args import Words
+from kvctl.lab.steps.session import Run
 from kvctl.schemas.faults import FaultsDocument, HealedDocument, InjectedDocument
 from kvctl_node.errors import InvalidRequestError
 

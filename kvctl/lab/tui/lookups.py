@@ -10,8 +10,8 @@ from kvctl.dashboard.view.feeds.merkle_lookup import look_into
 from kvctl.dashboard.view.picture.observation import ConflictsSeen, KeyConflict
 from kvctl.dashboard.view.questions.event_words import plain_words
 from kvctl.dashboard.view.questions.merkle_descent import LevelSeen, TreePosition
-from kvctl.lab.steps.lab_nodes import LabNodes
-from kvctl.lab.steps.run import Run
+from kvctl.lab.steps.admin_client import LabNodes
+from kvctl.lab.steps.session import Run
 from kvctl_node.protocol.events import NodeEvent
 
 

@@ -13,8 +13,8 @@ import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from kvctl.lab.claims.measures import MEASURES, Measured, measure
-from kvctl.lab.steps.watched_cluster import WatchedCluster
+from kvctl.lab.assertions.metrics import MEASURES, Measured, measure
+from kvctl.lab.steps.traced_cluster import WatchedCluster
 from kvctl_node.errors import InvalidRequestError
 
 _PART = re.compile(

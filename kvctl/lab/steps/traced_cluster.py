@@ -13,11 +13,10 @@ from msgspec.structs import replace
 
 from kvctl.bench.workload import Measurement, WorkloadOptions
 from kvctl.dashboard.view.questions.event_words import plain_words
-from kvctl.lab.claims.client_log import ClientLog
-from kvctl.lab.memory_storage_engine import DiskImage, MemoryStorageEngine
-from kvctl.lab.steps.air import Air, Flight
+from kvctl.lab.assertions.history import ClientLog
+from kvctl.lab.steps.in_flight import Air, Flight
 from kvctl.lab.steps.journal import Entry, EntryKind
-from kvctl.lab.steps.message_words import (
+from kvctl.lab.steps.message_labels import (
     GOSSIP,
     KINDS,
     MAP,
@@ -27,8 +26,9 @@ from kvctl.lab.steps.message_words import (
     reply_text,
     text_of,
 )
-from kvctl.lab.virtual_cluster import VirtualCluster
-from kvctl.lab.virtual_hosts import DeathStep, Host
+from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.hosts import DeathStep, Host
+from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.siblings import decode_object, encode_context, is_deleted
 from kvctl_node.config import ClusterConfig, QuorumConfig

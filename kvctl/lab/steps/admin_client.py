@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from kvctl.cluster.monitoring.admin_client import NodeCommands
-from kvctl.lab.steps.watched_cluster import WatchedCluster
+from kvctl.lab.steps.traced_cluster import WatchedCluster
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import FAULTS, FaultsAnswer
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed

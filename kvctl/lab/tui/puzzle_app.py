@@ -10,7 +10,7 @@ from kvctl.dashboard.tui.widgets.glyphs import OK
 from kvctl.dashboard.tui.widgets.story_pane import Story
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import Progress
-from kvctl.lab.screen.lab_app import LabApp
+from kvctl.lab.tui.app import LabApp
 
 HINT = ("hint", "Show the next hint.")
 TYPED = (

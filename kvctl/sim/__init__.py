@@ -1,0 +1,1 @@
+"""The deterministic cluster simulator, used by the lab and the tests."""
