@@ -281,7 +281,7 @@ def test_the_node_never_imports_kvctl() -> None:
 
 def test_kvctl_uses_of_the_node_only_what_is_pure() -> None:
     """The lab runs nodes in its own process, and nobody else does."""
-    others = [path for path in sources("kvctl") if module_parts(path)[1] != "lab"]
+    others = [path for path in sources("kvctl") if module_parts(path)[1] not in ("lab", "sim")]
     assert imports_into(others, "kvctl_node", but=(*PURE_FOR_KVCTL, *OUTSIDE_FOR_KVCTL)) == []
 
 
@@ -298,9 +298,9 @@ def test_the_checkers_know_neither_clusters_nor_clients() -> None:
 
 def test_the_model_of_the_dashboard_knows_no_screen_and_reads_no_clock() -> None:
     """Not for types either. Only the live feed touches the world; a diagram only writes times."""
-    allowed = {"live_feed": "zmq", "process_lookup": "time", "space_time": "time"}
-    screens = {"textual", "rich", "typer", "kvctl.dashboard.tui", "kvctl.cli"}
-    for path in sources("kvctl/dashboard/view"):
+    allowed = {"live": "zmq", "process_lookup": "time", "space_time": "time"}
+    screens = {"textual", "rich", "typer", "kvctl.dashboard", "kvctl.cli"}
+    for path in sources("kvctl/analysis"):
         unwanted = {*screens, "threading", "time", "zmq"} - {allowed.get(path.stem)}
         for module in imports_of(path, for_types=True):
             assert not any(is_within(module, one) for one in unwanted), (path, module)

@@ -20,7 +20,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from textwrap import wrap
 
-from kvctl.dashboard.view.drawing.sequence_diagram import DETAILS_CHARS, mermaid_text
+from kvctl.analysis.diagrams.sequence_diagram import DETAILS_CHARS, mermaid_text
 from kvctl.lab.steps.journal import Entry, EntryKind
 from kvctl.lab.steps.message_labels import listed
 from kvctl.lab.steps.session import Run

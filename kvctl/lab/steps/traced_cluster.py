@@ -11,8 +11,8 @@ from collections import Counter
 
 from msgspec.structs import replace
 
+from kvctl.analysis.event_format import plain_words
 from kvctl.bench.workload import Measurement, WorkloadOptions
-from kvctl.dashboard.view.questions.event_words import plain_words
 from kvctl.lab.assertions.history import ClientLog
 from kvctl.lab.steps.in_flight import Air, Flight
 from kvctl.lab.steps.journal import Entry, EntryKind

@@ -13,14 +13,14 @@ from typing import ClassVar
 
 from textual.binding import Binding, BindingType
 
-from kvctl.dashboard.tui.actions.action import Action
-from kvctl.dashboard.tui.app import KvctlApp
-from kvctl.dashboard.tui.pages import PAGES
-from kvctl.dashboard.tui.pages.logs import LogsPage
-from kvctl.dashboard.tui.pages.page import Page
-from kvctl.dashboard.tui.widgets.glyphs import BAD, DIM, OK
-from kvctl.dashboard.tui.widgets.story_pane import Story
-from kvctl.dashboard.view.picture.observation import Observation
+from kvctl.analysis.model.observation import Observation
+from kvctl.dashboard.actions.action import Action
+from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.pages import PAGES
+from kvctl.dashboard.pages.base import Page
+from kvctl.dashboard.pages.logs import LogsPage
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
+from kvctl.dashboard.widgets.narration_pane import Story
 from kvctl.lab.steps.grammar import STEPS
 from kvctl.lab.steps.in_flight import quoted
 from kvctl.lab.steps.session import Run, Taken

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
+from kvctl.analysis.event_format import plain_words
+from kvctl.analysis.feeds.merkle_lookup import look_into
+from kvctl.analysis.merkle_diff import LevelSeen, TreePosition
+from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict
 from kvctl.client.results import GetResult
-from kvctl.dashboard.tui.lookups import LogLine, Lookups, conflict_of
-from kvctl.dashboard.view.feeds.merkle_lookup import look_into
-from kvctl.dashboard.view.picture.observation import ConflictsSeen, KeyConflict
-from kvctl.dashboard.view.questions.event_words import plain_words
-from kvctl.dashboard.view.questions.merkle_descent import LevelSeen, TreePosition
+from kvctl.dashboard.lookups import LogLine, Lookups, conflict_of
 from kvctl.lab.steps.admin_client import LabNodes
 from kvctl.lab.steps.session import Run
 from kvctl_node.protocol.events import NodeEvent

@@ -16,13 +16,13 @@ from textual.app import ComposeResult
 from textual.containers import Horizontal, VerticalScroll
 from textual.message import Message
 
-from kvctl.dashboard.tui.actions.menu import Choice, Menu
-from kvctl.dashboard.tui.pages.page import Page, panel
-from kvctl.dashboard.tui.scene import Scene
-from kvctl.dashboard.tui.widgets.glyphs import DIM, OK, WARN
-from kvctl.dashboard.tui.widgets.key_names import Key
-from kvctl.dashboard.tui.widgets.tables.fixed_table import REST, Cell, Column, FixedTable, Row
-from kvctl.dashboard.tui.widgets.wrapped_text import WrappedText
+from kvctl.dashboard.actions.menu import Choice, Menu
+from kvctl.dashboard.pages.base import Page, panel
+from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.widgets.fixed_table import REST, Cell, Column, FixedTable, Row
+from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
+from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.lab.steps.in_flight import Flight
 from kvctl.lab.steps.message_labels import copy_text, text_of, versions_in
 from kvctl.lab.steps.session import Run

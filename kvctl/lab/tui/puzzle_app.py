@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from rich.text import Text
 
-from kvctl.dashboard.tui.widgets.glyphs import OK
-from kvctl.dashboard.tui.widgets.story_pane import Story
+from kvctl.dashboard.widgets.glyphs import OK
+from kvctl.dashboard.widgets.narration_pane import Story
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import Progress
 from kvctl.lab.tui.app import LabApp

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from kvctl.dashboard.view.feeds.feed import FeedKind, Sink
-from kvctl.dashboard.view.picture.observation import (
+from kvctl.analysis.feeds.base import FeedKind, Sink
+from kvctl.analysis.model.observation import (
     ClusterSeen,
     DeclaredNode,
     NodeAnswered,
@@ -22,14 +22,8 @@ from kvctl.dashboard.view.picture.observation import (
     OperationSeen,
     ProcessWord,
 )
-from kvctl.dashboard.view.picture.reduce import reduce
-from kvctl.dashboard.view.picture.state import (
-    EVENTS_MAX,
-    LOAD_MAX,
-    OPERATIONS_MAX,
-    ClusterView,
-    LoadSample,
-)
+from kvctl.analysis.model.reducer import reduce
+from kvctl.analysis.model.state import EVENTS_MAX, LOAD_MAX, OPERATIONS_MAX, ClusterView, LoadSample
 from kvctl.lab.assertions.history import LoggedReply, LoggedRequest
 from kvctl.lab.steps.admin_client import LabNodes
 from kvctl.lab.steps.message_labels import text_of

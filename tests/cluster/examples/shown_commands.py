@@ -31,8 +31,8 @@ from typing import NamedTuple
 from kvctl.cluster.home import Home
 from kvctl.cluster.manager import Cluster
 from tests.cluster.examples.masking import agrees
+from tests.dashboard.end_to_end.terminal import Terminal
 from tests.ports import free_ports
-from tests.tui.doors.terminal import Terminal
 
 COLUMNS, ROWS = 96, 120
 """So few columns that an output, four further in on its page, fits where `kvctl help` draws it on

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvctl.cluster.manager import Cluster
-from kvctl.dashboard.tui.lookups import Lookups
+from kvctl.dashboard.lookups import Lookups
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from tests.cli.cli_run import Command
 

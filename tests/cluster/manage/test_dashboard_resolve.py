@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvctl.cluster.manager import Cluster
-from kvctl.dashboard.tui.actions.requests import (
+from kvctl.dashboard.actions.key_requests import (
     ChangedMeanwhileError,
     settle_versions,
     unsettle_versions,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.dashboard.view.questions.merkle_descent import Level, TreePosition, children_of, keys_of
+from kvctl.analysis.merkle_diff import Level, TreePosition, children_of, keys_of
 from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import MERKLE_HASHES, MERKLE_KEYS

@@ -31,8 +31,8 @@ def modules_after(statement: str) -> set[str]:
         ("kvctl.paths", ("zmq", "sqlite3", "platformdirs")),
         ("kvctl.client", ("multiprocessing", "rich", "secrets", "sqlite3", "subprocess")),
         ("kvctl.pytest_plugin", (*NODE, "kvctl.errors")),
-        ("kvctl.dashboard.view.picture.reduce", ("rich", "zmq")),
-        ("kvctl.dashboard.view.questions.quorum_outlook", ("rich", "zmq")),
+        ("kvctl.analysis.model.reducer", ("rich", "zmq")),
+        ("kvctl.analysis.availability", ("rich", "zmq")),
         ("kvctl_node.node_process", ("kvctl",)),
     ],
 )

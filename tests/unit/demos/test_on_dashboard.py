@@ -17,9 +17,9 @@ from kvctl.cli.demos.command import run_apart
 from kvctl.cli.demos.runner import Result
 from kvctl.cli.demos.scenario import parse_scenario
 from kvctl.cli.demos.telling.on_dashboard import StoryTeller, play_beside
-from kvctl.dashboard.tui.widgets.story_pane import GO_ON, UNDER_WAY, Story, StoryPane
+from kvctl.dashboard.widgets.narration_pane import GO_ON, UNDER_WAY, Story, StoryPane
 from kvctl.errors import ClusterUnreachableError
-from tests.tui.dashboard_pilot import DEADLINE_S, Dashboard, busy_cluster, run_dashboard
+from tests.dashboard.dashboard_pilot import DEADLINE_S, Dashboard, busy_cluster, run_dashboard
 
 SCENARIO = parse_scenario(
     """

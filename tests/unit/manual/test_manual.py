@@ -17,7 +17,7 @@ from kvctl.cli.manual.manual import (
     topic_text,
     topics,
 )
-from kvctl.dashboard.tui.key_map import GLOBAL_KEYS
+from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl_node.errors import InvalidRequestError
 from tests.unit.manual.generated import ROOT, SECTIONS, with_tables
 

@@ -12,6 +12,9 @@ from typing import Annotated
 import msgspec
 from msgspec import Struct
 
+from kvctl.analysis.availability import cluster_outlook, describe_side
+from kvctl.analysis.model.connectivity import reach_of
+from kvctl.analysis.model.dc_quorum import quorum_within
 from kvctl.cli.commands.experiment.fault_words import effect_of, end_of, links_of
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import For, among, known_nodes
@@ -19,9 +22,6 @@ from kvctl.cli.parameters import Between, Milliseconds, Names, Share
 from kvctl.cluster.faults.injection import Injected
 from kvctl.cluster.faults.links import isolate_links, partition_links
 from kvctl.cluster.node_selectors import nodes_by_center, nodes_meant
-from kvctl.dashboard.view.picture.center_quorum import quorum_within
-from kvctl.dashboard.view.picture.condition import reach_of
-from kvctl.dashboard.view.questions.quorum_outlook import cluster_outlook, describe_side
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import split_list

@@ -17,17 +17,17 @@ from typing import TYPE_CHECKING, Annotated, Any
 from msgspec import Struct
 
 import kvctl
+from kvctl.analysis.feeds.live import LiveFeed
+from kvctl.analysis.feeds.recorder import Recorder
+from kvctl.analysis.feeds.replay import ReplayFeed, read_recording
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import refuse_together
 from kvctl.cli.parameters import Between
 from kvctl.cluster.state.lock import Caller
-from kvctl.dashboard.tui.app import KvctlApp, wall_clock_ms
-from kvctl.dashboard.tui.doors.cast import write_cast
-from kvctl.dashboard.tui.doors.web import DEFAULT_PORT, dashboard_command, serve
-from kvctl.dashboard.tui.lookups import Lookups
-from kvctl.dashboard.view.feeds.live_feed import LiveFeed
-from kvctl.dashboard.view.feeds.recorder import Recorder
-from kvctl.dashboard.view.feeds.recording import ReplayFeed, read_recording
+from kvctl.dashboard.app import KvctlApp, wall_clock_ms
+from kvctl.dashboard.asciicast import write_cast
+from kvctl.dashboard.lookups import Lookups
+from kvctl.dashboard.web.launch import DEFAULT_PORT, dashboard_command, serve
 from kvctl.errors import ExitCode
 from kvctl.paths import home_directory
 from kvctl.terminal.tty import check_terminal
@@ -35,9 +35,9 @@ from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
+    from kvctl.analysis.feeds.live import ProcessSeen
+    from kvctl.analysis.feeds.process_lookup import ProcessLookup
     from kvctl.cluster.manager import Cluster
-    from kvctl.dashboard.view.feeds.live_feed import ProcessSeen
-    from kvctl.dashboard.view.feeds.process_lookup import ProcessLookup
 
 
 LOCK_WAIT_S = 10.0
@@ -156,6 +156,6 @@ def _process(cluster: str, node: str) -> ProcessSeen:
 @cache
 def _lookup_of(cluster: str) -> ProcessLookup:
     """Loaded when a node is silent, or a while after the first picture."""
-    from kvctl.dashboard.view.feeds.process_lookup import ProcessLookup  # noqa: PLC0415 - late
+    from kvctl.analysis.feeds.process_lookup import ProcessLookup  # noqa: PLC0415 - late
 
     return ProcessLookup(cluster)

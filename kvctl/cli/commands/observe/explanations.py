@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from kvctl.dashboard.view.questions.event_words import listed_with_and
+from kvctl.analysis.event_format import listed_with_and
 from kvctl.schemas.cluster import GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.command_hints import kvctl_command

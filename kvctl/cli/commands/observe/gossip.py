@@ -9,14 +9,14 @@ from typing import Annotated
 
 import msgspec
 
+from kvctl.analysis.diagrams.space_time import clock_time
+from kvctl.analysis.event_format import listed_with_and
 from kvctl.cli.commands.experiment.fault_words import effect_of, links_of
 from kvctl.cli.commands.observe.explanations import doubts_in, explain_gossip
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import Explain, known_nodes
 from kvctl.cluster.monitoring.logs import events_told
 from kvctl.cluster.monitoring.models import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP, ClusterStatus
-from kvctl.dashboard.view.drawing.space_time import clock_time
-from kvctl.dashboard.view.questions.event_words import listed_with_and
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, WaitDocument
 from kvctl.terminal.output import Table

@@ -18,16 +18,16 @@ from typing import Annotated, Any
 
 import msgspec
 
+from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
+from kvctl.analysis.diagrams.space_time import clock_time
+from kvctl.analysis.event_format import details_of
+from kvctl.analysis.feeds.refresh_rate import found_nothing
+from kvctl.analysis.happened_before import SHIVIZ_PATTERN, key_of, shiviz_log
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import among, known_nodes
 from kvctl.cli.parameters import Between, Names, Seconds
 from kvctl.client.request_builder import check_key
 from kvctl.cluster.monitoring.logs import STAMP_LENGTH, NodeFiles, stamped
-from kvctl.dashboard.view.drawing.sequence_diagram import mermaid_diagram
-from kvctl.dashboard.view.drawing.space_time import clock_time
-from kvctl.dashboard.view.feeds.pace import found_nothing
-from kvctl.dashboard.view.questions.event_words import details_of
-from kvctl.dashboard.view.questions.happened_before import SHIVIZ_PATTERN, key_of, shiviz_log
 from kvctl.errors import ClusterNotFoundError
 from kvctl.terminal.output import DIAGRAMS, OutputFormat, one_line
 from kvctl.terminal.streams import pause_while_read

@@ -6,14 +6,14 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Annotated, Literal
 
+from kvctl.analysis.feeds.merkle_lookup import look_into
+from kvctl.analysis.merkle_diff import KeySeen, Level, Pair, TreePosition
 from kvctl.cli.commands.observe.explanations import explain_hints, explain_pairs
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import Explain, known_centers, known_nodes
 from kvctl.cli.parameters import Between, Names
 from kvctl.cluster.monitoring.admin_client import NodeCommands
 from kvctl.cluster.repair_sessions import Rows
-from kvctl.dashboard.view.feeds.merkle_lookup import look_into
-from kvctl.dashboard.view.questions.merkle_descent import KeySeen, Level, Pair, TreePosition
 from kvctl.errors import ExitCode
 from kvctl.schemas.replication import HintsDocument, RepairDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table, cells_of, one_line

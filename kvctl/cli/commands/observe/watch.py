@@ -23,13 +23,13 @@ from itertools import chain, islice
 from operator import attrgetter
 from typing import Annotated
 
+from kvctl.analysis.model.event_sequence import EventPosition
 from kvctl.cli.invocation import Invocation, command
 from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between
 from kvctl.client import Client, GetResult
 from kvctl.cluster.monitoring.log_tail import RotatedLines
 from kvctl.cluster.monitoring.logs import NodeFiles
-from kvctl.dashboard.view.picture.event_sequence import EventPosition
 from kvctl.errors import MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl.terminal.output import Output, one_line

@@ -7,21 +7,14 @@ from typing import Annotated
 
 from msgspec.structs import replace
 
+from kvctl.analysis.diagrams.space_time import clock_time, timeline_text
+from kvctl.analysis.event_format import listed_with_and
+from kvctl.analysis.key_history import Told, name_of, other_sentence, sentence_of, told, writes_in
 from kvctl.cli.commands.data.versions import dot_in_words, is_tombstone
 from kvctl.cli.commands.observe.logs import is_about
 from kvctl.cli.invocation import Invocation, command
 from kvctl.client.request_builder import check_key
 from kvctl.cluster.monitoring.logs import events_told
-from kvctl.dashboard.view.drawing.space_time import clock_time, timeline_text
-from kvctl.dashboard.view.questions.event_words import listed_with_and
-from kvctl.dashboard.view.questions.key_story import (
-    Told,
-    name_of,
-    other_sentence,
-    sentence_of,
-    told,
-    writes_in,
-)
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import one_line

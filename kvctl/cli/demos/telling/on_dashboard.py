@@ -20,8 +20,8 @@ from kvctl.cli.demos.rendering import omitted
 from kvctl.cli.demos.runner import Audience, Result, Runner, check_label, explained
 from kvctl.cli.demos.scenario import Scenario
 from kvctl.cli.demos.stage import Stage
-from kvctl.dashboard.tui.widgets.glyphs import BAD, DIM, OK, WARN
-from kvctl.dashboard.tui.widgets.story_pane import Story
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
+from kvctl.dashboard.widgets.narration_pane import Story
 from kvctl.terminal.output import Output
 
 OUTPUT_LINES_MAX = 4

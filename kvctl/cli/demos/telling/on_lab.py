@@ -6,7 +6,7 @@ from kvctl.cli.demos.in_lab import run_of, runner_in
 from kvctl.cli.demos.runner import Result
 from kvctl.cli.demos.scenario import Scenario
 from kvctl.cli.demos.telling.on_dashboard import StoryTeller, play_beside
-from kvctl.dashboard.tui.widgets.story_pane import Story
+from kvctl.dashboard.widgets.narration_pane import Story
 from kvctl.lab.tui.app import LabApp
 
 OPENS_S = 0.1

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from kvctl.analysis.diagrams.space_time import clock_time
 from kvctl.cli.commands.data.versions import clock_in_words, dot_in_words
 from kvctl.cli.commands.observe.explanations import (
     explain_gossip,
@@ -17,7 +18,6 @@ from kvctl.cli.commands.observe.gossip import causes_of, doubts_told, since_when
 from kvctl.cluster.config.explain import explain_levels
 from kvctl.cluster.config.quorum_overlap import overlap
 from kvctl.cluster.config.up_options import UpOptions, new_config
-from kvctl.dashboard.view.drawing.space_time import clock_time
 from kvctl.paths import cluster_directory
 from kvctl.schemas.cluster import (
     Belief,

@@ -1,0 +1,259 @@
+"""Answers to questions that a picture raises, in sentences about this very cluster.
+
+* Why is this node suspected, and since when?
+* What do N, R and W mean together, for the setting in force?
+* What do the numbers in the clocks of a key say?
+* How did a Merkle comparison find this key?
+* Why do nodes run another version of kvctl, and how does that end?
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from kvctl.analysis.diagrams.space_time import clock_time
+from kvctl.analysis.event_format import ABSENCE, incidents, member_of, reason_in
+from kvctl.analysis.merkle_diff import Level, LevelSeen, Pair, TreePosition
+from kvctl.analysis.model.connectivity import beliefs_about
+from kvctl.analysis.model.dc_quorum import CenterQuorum
+from kvctl.analysis.model.observation import KeyConflict, ProcessWord
+from kvctl.analysis.model.state import ClusterView, Condition
+from kvctl.analysis.sibling_clocks import common_past
+from kvctl.cluster.config.explain import explain
+from kvctl.text.durations import format_duration
+from kvctl.text.node_names import listed_names, natural_order, still_run
+from kvctl.text.plural import counted
+from kvctl.text.width import cut_middle, steady
+from kvctl_node import VERSION
+from kvctl_node.config import QuorumConfig
+from kvctl_node.ownership.ring.key_hash import LEAVES_PER_PARTITION, leaf_of
+from kvctl_node.ownership.ring.partition_map import PartitionMap
+from kvctl_node.protocol.events import NodeEvent
+
+
+class Explanation(NamedTuple):
+    """A question and its answer."""
+
+    question: str
+    sentences: tuple[str, ...]
+
+
+# ---------------------------------------------------------------- who is away
+
+
+_CAUSES = {
+    ProcessWord.DEAD: ("The {} process has exited.", " Press R to restart it."),
+    ProcessWord.STOPPED: ("{} was stopped.", " Press R to start it."),
+    ProcessWord.PAUSED: ("{} is paused and cannot respond.", " Press P to resume it."),
+}
+"""What happened, and what helps."""
+
+
+def explain_absence(
+    view: ClusterView, name: str, condition: Condition, now_ms: int, *, can_act: bool = True
+) -> Explanation | None:
+    """Why a node is suspect, down, paused or cut off; None if it is up or unknown. `can_act`:
+    whether the reader can do something about it here."""
+    if condition in (Condition.UP, Condition.UNKNOWN):
+        return None
+    sentences = (
+        *_who_misses_it(view, name, now_ms),
+        *_causes(view, name, can_act),
+        _rule(view, name),
+    )
+    state = "cut off" if condition is Condition.CUT else condition.value
+    return Explanation(f"Why is {name} {state}?", sentences)
+
+
+def _who_misses_it(view: ClusterView, name: str, now_ms: int) -> Iterator[str]:
+    told = _last_absence(view, name)
+    beliefs = beliefs_about(view, name)
+    doubters = [viewer for viewer, one in beliefs.items() if one.state in ("suspect", "down")]
+    if told and doubters:
+        reason, since_ms = reason_in(told), told[0].at_ms
+        yield (
+            f"{listed_names(doubters)} lost contact with {name} at {clock_time(since_ms)[:8]} "
+            f"({_ago(now_ms - since_ms)}){reason and f': {reason}'}."
+        )
+    elif doubters:
+        yield f"{listed_names(doubters)} lost contact with {name} before the dashboard was opened."
+    elif beliefs:
+        yield "The other nodes have not detected the failure yet."
+    if beliefs:
+        age_ms = min(one.age_ms for one in beliefs.values())
+        heard = clock_time(now_ms - age_ms)[:8]
+        yield f"The last heartbeat from {name} was seen at {heard} ({_ago(age_ms)})."
+
+
+def _last_absence(view: ClusterView, name: str) -> list[NodeEvent]:
+    """The events that tell it; [] if the last that was told is that the node is back."""
+    about = [event for event in view.events if member_of(event) == name]
+    runs = incidents(about)
+    return next((run for run in reversed(runs) if run[0].kind in ABSENCE), [])
+
+
+def _causes(view: ClusterView, name: str, can_act: bool) -> Iterator[str]:
+    node = view.nodes[name]
+    if node.process in _CAUSES:
+        cause, remedy = _CAUSES[node.process]
+        yield cause.format(name) + remedy * can_act
+    for fault in view.faults.values():
+        others = {one for link in fault.links if name in link for one in link} - {name}
+        if fault.cuts and others:
+            cause = f"Fault {fault.id} cuts links between {name} and {listed_names(others)}."
+            yield cause + f" Type :heal {fault.id} to remove it." * can_act
+
+
+def _rule(view: ClusterView, name: str) -> str:
+    """What has to happen before others take its place."""
+    down = [row for row in view.beliefs.values() if name in row and row[name].state == "down"]
+    if down:
+        return (
+            f"{name} is marked down because two nodes have had no heartbeat from it by any path. "
+            "Fallback nodes accept its writes and store them as hints."
+        )
+    return (
+        "The dashboard shows a node as suspect when most responding nodes suspect it. A node is "
+        "marked down when two nodes have had no heartbeat from it, by any path, for "
+        "timing.suspect_after_ms."
+    )
+
+
+def _ago(duration_ms: int) -> str:
+    return f"{format_duration(max(1000, duration_ms // 1000 * 1000) / 1000)} ago"
+
+
+# ---------------------------------------------------------------- other versions
+
+
+def other_versions(view: ClusterView) -> dict[str, str]:
+    """The nodes that run another version, and which."""
+    return {name: node.version for name, node in view.nodes.items() if node.version}
+
+
+def explain_versions(view: ClusterView) -> Explanation | None:
+    """None if all nodes run this version, as far as is known."""
+    others = other_versions(view)
+    if not others:
+        return None
+    return Explanation(
+        "Why do some nodes show a version number?",
+        (
+            f"{still_run(others)}, but this dashboard is version {VERSION}.",
+            "Upgrading kvctl does not affect a running node until you restart it.",
+            "Run `kvctl restart --all --rolling` to restart the nodes one at a time.",
+        ),
+    )
+
+
+# ---------------------------------------------------------------- N, R and W
+
+
+_LEVELS = {
+    "local": "At consistency level `local`, reads and writes wait for a majority of the replicas "
+    "in one data center, regardless of R and W. A read sees writes made in the same data center.",
+    "each": "At consistency level `each`, a write waits for a majority in every data center and a "
+    "read for a local majority, regardless of R and W. A read sees every write made at this level.",
+}
+
+
+def explain_quorum(quorum: QuorumConfig) -> Explanation:
+    """Whether a read meets the write before it, and why."""
+    n, r, w = quorum.n, quorum.r, quorum.w
+    told = [
+        f"Each key is stored on N={n} {'node' if n == 1 else 'nodes'}. A write waits for W={w} of "
+        f"the replicas, and a read waits for R={r}.",
+        *(one.text for one in explain(quorum).guarantees[:2]),
+    ]
+    if isinstance(quorum, CenterQuorum) and quorum.level in _LEVELS:
+        told = [_LEVELS[quorum.level], "Run `kvctl config explain` for details."]
+    return Explanation(f"What do N={n}, R={r} and W={w} mean?", tuple(told))
+
+
+# ---------------------------------------------------------------- clocks
+
+
+VERSIONS_MAX = 3
+"""Versions that are spoken of one by one."""
+KEY_WIDTH = 24
+
+
+def explain_siblings(conflict: KeyConflict) -> Explanation:
+    """What each version has seen, and why none is newer."""
+    return Explanation("How do I read a vector clock?", tuple(_siblings(conflict)))
+
+
+def _siblings(conflict: KeyConflict) -> Iterator[str]:
+    key, (node, count) = cut_middle(steady(conflict.key), KEY_WIDTH), conflict.versions[0].dot
+    yield "A vector clock counts the writes to a key that each node has coordinated."
+    yield f"{node}:{count} is write number {count} to {key} coordinated by {node}."
+    past = {one: seen for one, seen in common_past(conflict).items() if seen}
+    if past:
+        counts = " ".join(f"{one}:{past[one]}" for one in sorted(past, key=natural_order))
+        yield f"All the siblings share the same history up to {counts}."
+    dots = [f"{node}:{count}" for node, count in (one.dot for one in conflict.versions)]
+    for at, dot in enumerate(dots[:VERSIONS_MAX]):
+        others = [*dots[:at], *dots[at + 1 :]][:VERSIONS_MAX]
+        yield f"Write {dot} had not seen {' or '.join(others)}."
+    yield "One vector clock supersedes another if none of its counters is lower."
+    yield "Each sibling includes a write that the others lack, so all of them are kept."
+
+
+# ---------------------------------------------------------------- comparisons
+
+
+KEYS_NAMED_MAX = 3
+_PARTS = (
+    "Each node hashes every key with its vector clock, then combines the hashes by leaf, by token "
+    "range, and so on up to the root. The nodes compare their roots and descend only into the "
+    "branches whose hashes differ."
+)
+
+
+def explain_comparison(
+    pair: Pair, ring: PartitionMap, seen: LevelSeen | None, repair: NodeEvent | None
+) -> Explanation:
+    """`seen`: the level that is shown, if it is known. `repair`: the event of the keys that were
+    merged last, if any were."""
+    return Explanation(
+        f"How do {pair[0]} and {pair[1]} find the keys that differ?",
+        (_PARTS, *_merged(pair, ring, repair), *_shown(seen)),
+    )
+
+
+def path_to(pair: Pair, key: bytes, ring: PartitionMap) -> list[str]:
+    """The hashes on the way to a key, from the root down."""
+    leaf = ring.partition_of(key) * LEAVES_PER_PARTITION + leaf_of(key)
+    return TreePosition(pair, Level.KEYS, leaf).path
+
+
+def _shown(seen: LevelSeen | None) -> Iterator[str]:
+    if seen is None or seen.problem:
+        return
+    if seen.place.level is Level.ROOT and not seen.differing:
+        yield "The root hashes match, so one small request shows that the nodes are in sync."
+    leaf = seen.leaf or seen
+    for key in [one for one in leaf.keys if not one.is_equal][:KEYS_NAMED_MAX]:
+        first, second = (
+            "is missing" if one is None else f"has vector clock {one}" for one in key.clocks
+        )
+        one, other = leaf.place.pair
+        yield (
+            f"Key {key.key} ({' > '.join(leaf.place.path)}) {first} on {one} and {second} on "
+            f"{other}."
+        )
+
+
+def _merged(pair: Pair, ring: PartitionMap, repair: NodeEvent | None) -> Iterator[str]:
+    if repair is None:
+        return
+    keys = repair.fields.get("keys")
+    names = [one for one in keys if isinstance(one, str)] if isinstance(keys, list) else []
+    at = clock_time(repair.at_ms)[:8]
+    for name in names[:KEYS_NAMED_MAX]:
+        way = " > ".join(path_to(pair, name.encode(), ring))
+        yield f"Key {name} was repaired at {at} after the hashes differed along {way}."
+    more = int(repair.fields.get("count", len(names))) - len(names[:KEYS_NAMED_MAX])
+    if more > 0:
+        yield f"{counted(more, 'more key was', 'more keys were')} repaired at the same time."

@@ -1,0 +1,99 @@
+"""Records everything that a feed delivers, as JSON Lines.
+
+    {"format": "kvctl-recording", "version": 1, "cluster": "demo", "began_ms": 1763878461123}
+    {"type": "cluster", "at_ms": ..., ...}
+    {"type": "answer", "at_ms": ..., "node": "n1", ...}
+    ...
+
+The first line names the format; a reader refuses a newer version. Of more than `EVENTS_PER_S_MAX`
+events in a second only the number is written. Answers are always written, because nodes are asked
+at a limited rate. Each line is written with one call, so a recording that was cut off is readable
+up to its last whole line.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import msgspec
+
+from kvctl.analysis.feeds.base import FeedError
+from kvctl.analysis.model.observation import EventsMissed, Observation
+from kvctl_node.protocol.events import NodeEvent
+
+FORMAT_NAME = "kvctl-recording"
+FORMAT_VERSION = 1
+EVENTS_PER_S_MAX = 200
+
+
+class RecordingHead(msgspec.Struct, frozen=True):
+    """The first line of a recording."""
+
+    format: str
+    version: int
+    cluster: str
+    began_ms: int
+
+
+class Recorder:
+    """Writes observations to a new file, with mode 0600: it may contain keys. A context manager."""
+
+    def __init__(self, path: Path, *, cluster: str, began_ms: int) -> None:
+        """Raises `FeedError` if the file exists or cannot be created."""
+        self.problem = ""
+        """Why recording stopped ("" while it goes on): a full disk must not end the dashboard."""
+        self._encode = msgspec.json.Encoder().encode
+        self._second = 0
+        self._events = 0
+        self._left_out = 0
+        try:
+            self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        except OSError as error:
+            raise FeedError(
+                f"cannot record to {path}: {error.strerror}",
+                hint="choose a new file name in a writable directory",
+            ) from error
+        self._closed = False
+        self._write(RecordingHead(FORMAT_NAME, FORMAT_VERSION, cluster, began_ms))
+
+    def __enter__(self) -> Recorder:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def record(self, observation: Observation) -> None:
+        """Append one observation, unless there were too many events in this second."""
+        if isinstance(observation, NodeEvent) and not self._has_room(observation.at_ms):
+            self._left_out += 1
+            return
+        if self._left_out:
+            self._write(EventsMissed(observation.at_ms, self._left_out))
+            self._left_out = 0
+        self._write(observation)
+
+    def close(self) -> None:
+        """Release the file. Idempotent."""
+        if not self._closed:
+            self._closed = True
+            os.close(self._descriptor)
+
+    def _has_room(self, at_ms: int) -> bool:
+        second = at_ms // 1000
+        if second != self._second:
+            self._second, self._events = second, 0
+        self._events += 1
+        return self._events <= EVENTS_PER_S_MAX
+
+    def _write(self, line: RecordingHead | Observation) -> None:
+        if self.problem or self._closed:
+            return
+        data = self._encode(line) + b"\n"
+        try:
+            written = os.write(self._descriptor, data)
+        except OSError as error:
+            self.problem = f"recording stopped: {error.strerror}"
+        else:
+            if written < len(data):  # a torn line is the last one there may be
+                self.problem = "recording stopped: the disk is full"

@@ -1,0 +1,249 @@
+"""The dashboard application: what the keys, the palette and typed commands do.
+
+It extends `watching_app`, which shows the cluster, and `acting_app`, which changes it. Here is what
+leads to the pages and dialogs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from textual.actions import SkipAction
+from textual.app import SystemCommand
+from textual.binding import BindingType
+from textual.command import CommandPalette
+from textual.screen import ModalScreen, Screen
+from textual.widgets import ContentSwitcher
+
+from kvctl.dashboard import keymap
+from kvctl.dashboard.actions.commands import USAGES
+from kvctl.dashboard.actions.controller import ActingApp
+from kvctl.dashboard.app_base import wall_clock_ms
+from kvctl.dashboard.command_line import completed, parse_command
+from kvctl.dashboard.dialogs.common import HelpDialog, MenuDialog
+from kvctl.dashboard.dialogs.help_text import explanations_of, help_text
+from kvctl.dashboard.export import without_outside_fonts, write_new_file
+from kvctl.dashboard.pages.base import Page
+from kvctl.dashboard.pages.overview import OverviewPage
+from kvctl.dashboard.screens import Dialog
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
+from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.prompt import PromptLine
+from kvctl_node.errors import StoreError
+
+if TYPE_CHECKING:
+    from kvctl.dashboard.actions.menu import Choice
+
+__all__ = ["KvctlApp", "wall_clock_ms"]
+
+PAGES_BEFORE_MAX = 20
+
+
+class KvctlApp(ActingApp):
+    """Shows one cluster, and changes it."""
+
+    BINDINGS: ClassVar[list[BindingType]] = keymap.BINDINGS
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self._pages_before: list[str] = []
+        """The pages that escape returns to, the nearest last."""
+        self._is_told_of_k = False
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Disable keys with priority while a text is typed or a dialog needs them.
+
+        The application handles such keys before it passes on the next one. So text that is typed or
+        pasted right after one that opens the prompt goes there, not to the table or a question.
+        """
+        if action in ("command", "filter", "walk", "quorum", "seek", "tell_of_k"):
+            if self.is_typing or (action == "seek" and self._replay is None):
+                return False
+            screen = self.screen
+            if isinstance(screen, Dialog):
+                return action in screen.yields_to
+            return not isinstance(screen, ModalScreen)
+        return True
+
+    def _leave_dialog(self) -> None:
+        """Cancel an open dialog, before a field on the page gets the keys."""
+        if isinstance(self.screen, Dialog):
+            self.screen.dismiss()
+
+    def action_interrupt(self) -> None:
+        """Leave, whatever is open; the cluster goes on. With a selected text, copy it instead."""
+        if getattr(self.focused, "selected_text", "") or self.screen.get_selected_text():
+            raise SkipAction
+        self.exit()
+
+    def action_renamed(self, before: str, now: str, what: str) -> None:
+        """Name the key that does what this one did in the release before."""
+        self.notify_line(f"{before} has been remapped; press {now} to {what}", DIM)
+
+    def action_tell_of_k(self) -> None:
+        """Say once that k, which moves up, no longer kills."""
+        if not self._is_told_of_k and not self.is_read_only:
+            self._is_told_of_k = True
+            self.notify_line(
+                "k has been remapped to move the cursor up; press K to kill a node", DIM
+            )
+        raise SkipAction
+
+    # ------------------------------------------------------------ looking
+
+    def action_show_page(self, name: str) -> None:
+        """Show another page."""
+        if name != self.page.NAME:
+            self._pages_before = [*self._pages_before[-PAGES_BEFORE_MAX:], self.page.NAME]
+        self._show_page(name)
+
+    def _show_page(self, name: str) -> None:
+        self.page = self.query_one(f"#page-{name}", Page)
+        self.query_one("#pages", ContentSwitcher).current = self.page.id
+        self.look_now()
+        self.paint()
+        self.page.focus_first()
+
+    def action_show_node(self, page: str, node: str) -> None:
+        """Show another page, and this node there."""
+        self.action_show_page(page)
+        self.page.show_node(node)
+
+    def action_open(self) -> None:
+        """Show what is under the cursor in full, and what can be done with it."""
+        menu = None if self.scene is None else self.page.menu(self.scene)
+        if menu is None:
+            self.notify_line("nothing is selected", DIM)
+            return
+        allowed = [one for one in menu.choices if not (one.acts and self.is_read_only)]
+        dialog = MenuDialog(menu._replace(choices=allowed), self.cluster_option)
+        self.push_screen(dialog, self._on_choice)
+
+    async def _on_choice(self, choice: Choice | None) -> None:
+        if choice is None:
+            return
+        if isinstance(choice.does, str):
+            await self.run_action(choice.does, default_namespace=self.page)
+        else:
+            self.act(*choice.does)
+
+    def action_go_on(self) -> None:
+        if self.story is not None:
+            self.story.go_on()
+
+    def action_export_screen(self) -> None:
+        """Write the screen as an SVG file into the working directory."""
+        if self.is_web:
+            self.notify_line("the web dashboard cannot save files", DIM)
+            return
+        try:
+            svg = without_outside_fonts(self.export_screenshot(title="kvctl"))
+            name = write_new_file(f"kvctl-{self.page.NAME}", "svg", svg)
+        except StoreError as error:
+            self.notify_line(error.message, BAD, error.hint)
+        else:
+            self.notify_line(f"saved screenshot to {name}", OK)
+
+    def action_filter(self) -> None:
+        """Ask for a text, and show only rows of this page that contain it, while it is typed."""
+        self._leave_dialog()
+        self.query_one(PromptLine).ask("/", self._set_filter, before=self.text_filter)
+
+    def _set_filter(self, text: str) -> None:
+        self.filters[self.page.NAME] = text
+        self.paint()
+        if self.page.choosing_table is not None:
+            # Who filters for a node means it.
+            self.page.choosing_table.has_strayed = False
+
+    def action_step_back(self) -> None:
+        """Clear the filter, undo the last step on this page, or show the page before."""
+        if self.text_filter:
+            self._set_filter("")
+        elif not self.page.step_back() and self._pages_before:
+            self._show_page(self._pages_before.pop())
+
+    def action_walk(self) -> None:
+        """Ask for a key and show its owners."""
+        self._leave_dialog()
+        self.query_one(PromptLine).ask("locate key: ", self.action_walk_key)
+
+    def action_walk_key(self, key: str) -> None:
+        """Show the owners of a key."""
+        self.action_show_page(OverviewPage.NAME)
+        self.query_one(OverviewPage).walk(key)
+        self.paint()
+
+    def action_help(self) -> None:
+        def press(key: str | None) -> None:
+            if key:
+                self.call_later(self.simulate_key, key)
+
+        explained = [] if self.scene is None else explanations_of(self.page, self.scene)
+        can_act = not self.is_read_only
+        pages = [
+            Key(key, f"{name}: {self.page_class(name).SUMMARY}") for key, name in self.PAGES.items()
+        ]
+        text = help_text(
+            self.page,
+            explained,
+            can_act=can_act,
+            pages=pages,
+            commands=self.typed_commands(),
+        )
+        self.push_screen(HelpDialog(text), press)
+
+    def action_command_palette(self) -> None:
+        if not isinstance(self.screen, CommandPalette):
+            self.push_screen(CommandPalette(placeholder="search pages and commands"))
+
+    def get_system_commands(self, screen: Screen[Any]) -> Iterable[SystemCommand]:
+        """The content of the command palette: every page and every command."""
+        for name in self.PAGES.values():
+            summary = self.page_class(name).SUMMARY
+            yield SystemCommand(name, summary, partial(self.action_show_page, name))
+        for usage, summary in self.typed_commands():
+            # Titles are markup, in which `[ID]` would be a style. Textual's own `escape` handles
+            # only lower-case ones.
+            ask = partial(self._ask_command, f"{usage.split()[0]} ")
+            yield SystemCommand(usage.replace("[", r"\["), summary, ask)
+
+    # ------------------------------------------------------------ commands
+
+    def typed_commands(self) -> Sequence[tuple[str, str]]:
+        """The usage of each command that can be typed, and what it does."""
+        return USAGES
+
+    def complete_command(self, text: str) -> str:
+        """The typed line with its last word completed, or ""."""
+        return completed(text, self.view, tuple(self.PAGES.values()))
+
+    def action_command(self) -> None:
+        self._ask_command()
+
+    def _ask_command(self, value: str = "") -> None:
+        self._leave_dialog()
+        self.query_one(PromptLine).ask(
+            ":", self.run_command, value=value, complete=self.complete_command
+        )
+
+    def run_command(self, text: str) -> None:
+        """Run a typed command."""
+        pages = tuple(self.PAGES.values())
+        meant = self.understood(parse_command, text, self.view, pages) if text else None
+        if isinstance(meant, str):
+            self.call_next(self.run_action, meant)
+        elif meant is not None:
+            self.query_one(OverviewPage).walk("")  # the ring shows what was done now
+            self.do(meant)
+            if meant.words[0] == "merkle":
+                self.action_show_page("merkle")
+                self.page.show_pair(*meant.words[1:])
+                self._set_filter("")
+
+    def action_quorum(self) -> None:
+        """Change R, W or the mode, live."""
+        quorum = self.view.quorum
+        self._ask_command(f"config set r={quorum.r} w={quorum.w} mode={quorum.mode}")

@@ -1,0 +1,255 @@
+"""The dialog to plan a partition: groups, single links, and what each side could still do.
+
+    GROUP (0: bridge)     LINKS (row to column; space toggles)
+                          n1   n2   n3
+    n1       .  1  .      -    .    ╳
+    n2       .  1  .      .    -    ╳
+    n3       .  .  2      ╳    ╳    -
+
+The preview below is computed again after every key, from the current state of the cluster, with its
+nodes that are down and its links that are already cut.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import ClassVar
+
+from rich.style import Style
+from rich.text import Text
+from textual.app import ComposeResult
+from textual.binding import Binding, BindingType
+from textual.containers import Vertical, VerticalScroll
+from textual.events import Click
+from textual.geometry import Region
+from textual.reactive import reactive
+from textual.widget import Widget
+
+from kvctl.analysis.availability import describe_side, outlook_of
+from kvctl.analysis.model.state import ClusterView, Condition
+from kvctl.analysis.partition_plan import GROUPS_MAX, PRESETS, whole
+from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
+from kvctl.dashboard.screens import Dialog
+from kvctl.dashboard.widgets import glyphs
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
+from kvctl.dashboard.widgets.key_names import linked
+from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.schemas.faults import SideOutlook
+from kvctl.text.plural import counted
+from kvctl.text.width import fitted, steady
+from kvctl.text.wrap import command_rows
+
+SIDES_SHOWN_MAX = 8
+CUT = glyphs.sign_of(Condition.CUT)[0]
+HEAD_HEIGHT = 2
+NAME_WIDTH, GROUP_WIDTH, LINK_WIDTH_MAX = 8, 3, 5
+IN_GROUPS = -1
+"""The column of the cursor when it is not on a link."""
+
+
+class PlanPane(Widget, can_focus=True):
+    """A line for each node: its group, and which links from it are cut."""
+
+    DEFAULT_CSS = "PlanPane { height: auto; }"
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("up,k", "step(-1)", "up", show=False),
+        Binding("down,j", "step(1)", "down", show=False),
+        Binding("left", "across(-1)", "previous group or link", show=False),
+        Binding("right", "across(1)", "next group or link", show=False),
+        Binding("tab,shift+tab", "turn_to_others", "switch between groups and links", show=False),
+        Binding("space", "cut", "cut or restore a link", show=False),
+        *(Binding(str(n), f"group({n})", f"group {n}", show=False) for n in range(GROUPS_MAX + 1)),
+    ]
+    plan = reactive(whole(()), layout=True)
+    row, column = reactive(0), reactive(IN_GROUPS)
+
+    @property
+    def node(self) -> str:
+        """The node under the cursor."""
+        return self.plan.names[self.row]
+
+    @property
+    def _groups(self) -> range:
+        """The groups that have a column; the first one is the bridge."""
+        return range(min(GROUPS_MAX, max([2, *self.plan.groups.values()])) + 1)
+
+    @property
+    def _links_at(self) -> int:
+        """Where the columns of links begin."""
+        return NAME_WIDTH + GROUP_WIDTH * len(self._groups) + 1
+
+    @property
+    def _link_width(self) -> int:
+        room = (self.size.width - self._links_at) // max(1, len(self.plan.groups))
+        return min(LINK_WIDTH_MAX, max(1, room))
+
+    def render(self) -> Text:
+        """Links that differ from their groups are underlined."""
+        names, width = self.plan.names, self._link_width
+        text = Text(
+            f"{'GROUP (0: bridge)':<{self._links_at}}LINKS (row to column; space toggles)", DIM
+        )
+        text.append("\n" + " " * self._links_at)
+        for head in glyphs.column_heads(names, max(1, width - 1)):
+            text.append(fitted(steady(head), max(1, width - 1)).ljust(width))
+        for row, (sender, group) in enumerate(self.plan.groups.items()):
+            cursor = self.column if row == self.row and self.has_focus else None
+            name = fitted(steady(sender), NAME_WIDTH)
+            text.append("\n").append(name, Style(reverse=cursor == IN_GROUPS))
+            for one in self._groups:
+                is_in = one == group
+                color = f"bold {glyphs.color_of_node(one)}" if is_in else DIM
+                text.append(f" {one if is_in else '.'} ", color)
+            text.append(" ")
+            for column, receiver in enumerate(names):
+                link = (sender, receiver)
+                is_cut = row != column and self.plan.cuts(link)
+                style = Style.parse(f"bold {BAD}" if is_cut else DIM)
+                style += Style(underline=link in self.plan.turned, reverse=column == cursor)
+                text.append("-" if row == column else CUT if is_cut else ".", style)
+                text.append(" " * (width - 1))
+        return text
+
+    def action_step(self, by: int) -> None:
+        """Move the cursor, and scroll the surrounding pane until its line is visible."""
+        self.row = (self.row + by) % len(self.plan.groups)
+        pane = next(one for one in self.ancestors if isinstance(one, VerticalScroll))
+        part = Region(0, self.row + HEAD_HEIGHT, 1, 1).translate(self.virtual_region.offset)
+        pane.scroll_to_region(part, animate=False, x_axis=False)
+
+    def action_across(self, by: int) -> None:
+        """Move the node to a neighbouring group, or the cursor to a neighbouring link."""
+        if self.column == IN_GROUPS:
+            self.plan = self.plan.moved(self.node, by)
+        else:
+            self.column = (self.column + by) % len(self.plan.groups)
+
+    def action_turn_to_others(self) -> None:
+        """Go from the groups to the links, or back."""
+        self.column = 1 % len(self.plan.groups) if self.column == IN_GROUPS else IN_GROUPS
+
+    def action_group(self, group: int) -> None:
+        self.plan = self.plan.with_group(self.node, group)
+
+    def action_cut(self) -> None:
+        """Cut the link under the cursor, or restore it."""
+        if self.column not in (IN_GROUPS, self.row):
+            self.plan = self.plan.with_turned((self.node, self.plan.names[self.column]))
+
+    def on_click(self, event: Click) -> None:
+        """A click moves the node to the group there, or cuts or restores the link there."""
+        row, group = event.y - HEAD_HEIGHT, (event.x - NAME_WIDTH) // GROUP_WIDTH
+        column = (event.x - self._links_at) // self._link_width
+        if not (0 <= row < len(self.plan.groups) and column < len(self.plan.groups)):
+            return
+        self.row, self.column = row, max(IN_GROUPS, column)
+        if column >= 0:
+            self.action_cut()
+        elif group in self._groups:
+            self.action_group(group)
+
+
+class PartitionDialog(Dialog[Sequence[str]]):
+    """Returns the words of the command that cuts; () if cancelled."""
+
+    DEFAULT_CSS = """
+    PartitionDialog > Vertical {
+        width: 78; max-width: 100%; max-height: 100%; border: solid $warning;
+    }
+    PartitionDialog #planning { height: auto; max-height: 55vh; }
+    PartitionDialog #preview { height: auto; margin-top: 1; }
+    PartitionDialog.-low #title { display: none; }
+    PartitionDialog.-low #planning { max-height: 3; }
+    PartitionDialog.-low #preview { max-height: 4; margin-top: 0; }
+    PartitionDialog.-low #dialog-keys { height: 1; }
+    """
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("escape", "dismiss(())", "cancel"),
+        Binding("enter", "cut", "cut"),
+        *(Binding(name[0], f"preset('{name}')", name) for name in PRESETS),
+    ]
+
+    def __init__(
+        self, view: Callable[[], ClusterView], node: str = "", *, cluster: str = ""
+    ) -> None:
+        """`view` returns the current state of the cluster; the cursor begins at `node`.
+
+        `cluster`: the cluster to name in the command, or "".
+        """
+        super().__init__()
+        self._view = view
+        self._cluster = cluster
+        names = tuple(view().nodes)
+        self.pane = PlanPane()
+        self.pane.set_reactive(PlanPane.plan, whole(names))
+        self.pane.set_reactive(PlanPane.row, names.index(node) if node in names else 0)
+
+    def compose(self) -> ComposeResult:
+        with Vertical():
+            yield WrappedText(
+                "Partition the network: press 0-9 to assign the selected node to a group",
+                id="title",
+            )
+            with VerticalScroll(id="planning", can_focus=False):
+                yield self.pane
+            yield WrappedText(id="preview")
+            yield WrappedText(
+                linked(
+                    ("enter", "apply"),
+                    ("escape", "cancel"),
+                    ("tab", "groups/links"),
+                ),
+                linked(*((name[0], name) for name in PRESETS)),
+                id="dialog-keys",
+            )
+
+    def on_mount(self) -> None:
+        self.pane.focus()
+        self.watch(self.pane, "plan", self.renew)
+
+    def action_preset(self, name: str) -> None:
+        """Use a preset, for the node under the cursor."""
+        self.pane.plan = PRESETS[name](self.pane.plan.names, self.pane.node, Random())
+
+    def action_cut(self) -> None:
+        """Return the command, if it cuts a link."""
+        if self.pane.plan.links():
+            self.dismiss(self.pane.plan.words())
+        else:
+            self.notify("nothing to apply; split the nodes into groups or select links to cut")
+
+    # ------------------------------------------------------------ preview
+
+    def renew(self) -> None:
+        """Compute the effects of the plan on the cluster in its current state."""
+        self.query_one("#preview", WrappedText).show(*self._preview_lines(self._view()))
+
+    def _preview_lines(self, view: ClusterView) -> list[Text]:
+        outlook = outlook_of(view, cut=self.pane.plan.links())
+        if outlook is None:
+            return [Text("waiting for the ring topology", DIM)]
+        command = command_rows(self.pane.plan.words(), self._cluster, width=COMMAND_WIDTH)
+        quorum = view.quorum
+        text = Text(f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}: ", DIM)
+        text.append(f"{outlook.full} ranges ok, ", OK if outlook.full else DIM)
+        text.append(f"{outlook.degraded} degraded, ", WARN if outlook.degraded else DIM)
+        text.append(f"{outlook.no_write} with no write quorum", BAD if outlook.no_write else DIM)
+        nothing = "no additional links to cut" if view.faults else "no links to cut"
+        lines = [Text(row, "bold") for row in command or [nothing]]
+        lines.append(text)
+        for side in outlook.sides[:SIDES_SHOWN_MAX]:
+            lines.append(Text(describe_side(side), _style_of(side)))
+        if len(outlook.sides) > SIDES_SHOWN_MAX:
+            lines.append(
+                Text(f"and {counted(len(outlook.sides) - SIDES_SHOWN_MAX, 'more group')}", DIM)
+            )
+        if not outlook.sides:
+            lines.append(Text("no nodes are responding", BAD))
+        return lines
+
+
+def _style_of(side: SideOutlook) -> str:
+    if side.no_writes or side.no_reads:
+        return BAD
+    return WARN if side.writes_degraded or side.reads_stand_ins else OK

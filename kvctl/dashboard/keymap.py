@@ -1,0 +1,115 @@
+"""The keys, and the line that names them.
+
+`GLOBAL_KEYS` work on every page, and each page has its own (`Page.KEYS`).
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+from rich.text import Text
+from textual.binding import Binding, BindingType
+
+from kvctl.dashboard.pages import PAGES
+from kvctl.dashboard.pages.base import Page
+from kvctl.dashboard.screens import WIDE_WIDTH
+from kvctl.dashboard.widgets.glyphs import DIM, SEPARATOR
+from kvctl.dashboard.widgets.key_names import Key, bindings_of, linked
+
+GLOBAL_KEYS = (
+    # Help comes first: it explains the keys that do not fit into the line.
+    Key("?", "help", "help"),
+    Key("enter", "menu", "open"),
+    Key("K", "kill", "to_node('kill')", acts=True),
+    Key("X", "partition", "partition", acts=True),
+    Key("U", "undo", "undo", acts=True),
+    Key(":", "command", "command", priority=True),
+    Key("/", "filter", "filter", priority=True),
+    Key("q", "quit", "quit"),
+    Key("esc", "back", "step_back"),
+    Key("R", "restart/start", "to_node('restart')", acts=True),
+    Key("P", "pause/resume", "to_node('pause')", acts=True),
+    Key("H", "heal all", "act('heal')", acts=True),
+    Key("A", "add node", "add_node", acts=True),
+    Key("D", "remove node", "to_node('node rm')", acts=True),
+    Key("W", "wipe disk", "to_node('wipe')", acts=True),
+    Key("j/k", "down/up"),
+    Key("space", "freeze", "freeze"),
+    Key("o", "sort"),
+    Key("s", "screenshot", "export_screen"),
+)
+"""What breaks something has a capital letter, so that no slip does."""
+TWO_LINES_HEIGHT = 22
+"""From this height, a screen has two lines of keys."""
+REPLAY_KEYS = (
+    Key("left/right", "seek"),
+    Key("< >", "speed", "speed({})"),
+    Key("space", "pause"),
+)
+_RENAMED = (
+    ("x", "X", "partition the network"),
+    ("u", "U", "undo the last change"),
+    ("r", "R", "restart or start a node"),
+    ("p", "P", "pause or resume a node"),
+    ("a", "A", "add a node"),
+    ("h", "Enter on the hints page", "pause or resume hint delivery"),
+)
+"""Keys of version 0.2 that act by another name now. Drop them, and
+`tell_of_k`, after the next version."""
+
+BINDINGS: list[BindingType] = [
+    *(Binding(key, f"show_page('{name}')", name, show=False) for key, name in PAGES.items()),
+    *bindings_of((*GLOBAL_KEYS, *REPLAY_KEYS)),
+    Binding("ctrl+c", "interrupt", "quit", show=False, priority=True),
+    Binding("w", "walk", "locate a key", show=False, priority=True),
+    Binding("c", "quorum", "change quorum settings", show=False, priority=True),
+    Binding("n", "go_on", "continue the demo", show=False),
+    Binding("ctrl+z", "suspend_process", "suspend", show=False),
+    # They have priority over pages and tables, and are active only in a replay.
+    Binding("left,comma", "seek(-1)", "back", show=False, priority=True),
+    Binding("right,full_stop", "seek(1)", "forward", show=False, priority=True),
+    *(Binding(one[0], f"renamed{one}", show=False) for one in _RENAMED),
+    Binding("k", "tell_of_k", show=False, priority=True),
+]
+
+
+def keys_for(page: Page, *, can_act: bool, is_replay: bool = False) -> tuple[Key, ...]:
+    """The active keys of a page: first help and the menu, then its own, last those of all pages."""
+    own = {key.name for key in page.KEYS}
+    first = [key for key in GLOBAL_KEYS[:2] if key.name not in own]
+    active: dict[str, Key] = {}
+    for key in (*first, *(REPLAY_KEYS if is_replay else ()), *page.KEYS, *GLOBAL_KEYS):
+        active.setdefault(key.name, key)
+    return tuple(key for key in active.values() if can_act or not key.acts)
+
+
+@lru_cache(maxsize=8)
+def keys_lines(
+    pages: tuple[tuple[str, str], ...], shown: str, keys: tuple[Key, ...], size: tuple[int, int]
+) -> list[Text]:
+    """The pages, and the keys that fit; a click on one presses it.
+
+    A high screen has a line for pages and one for keys, and what has no room there follows the
+    pages. `pages`: their keys and names.
+    """
+    width, height = size
+    is_high = height >= TWO_LINES_HEIGHT
+    line = Text()
+    for key, name in pages:
+        # A narrow screen names only the page shown.
+        has_room = name == shown or width >= WIDE_WIDTH or is_high
+        page = Text(f"{key} {name}" if has_room else key, "reverse" * (name == shown))
+        line.append_text(page.on(click=f"app.simulate_key('{key}')")).append(" ")
+    lines = [line, Text()] if is_high else [line]
+    to_fill, between = lines[::-1], SEPARATOR
+    for one in keys:
+        more = Text(" ") + linked(one[:2], style=DIM)
+        while to_fill and to_fill[0].cell_len + more.cell_len + 1 > width:
+            del to_fill[0]
+        if not to_fill:
+            break
+        if to_fill[0] is line:
+            line.append(between, DIM)
+            between = ""
+        to_fill[0].append_text(more)
+    return lines

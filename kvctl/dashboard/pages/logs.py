@@ -1,0 +1,179 @@
+"""The logs of all nodes, merged by time, or of one node."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from datetime import datetime
+
+from rich.text import Text
+from textual.app import ComposeResult
+
+from kvctl.analysis.diagrams.space_time import clock_time
+from kvctl.analysis.model.state import ClusterView
+from kvctl.cluster.monitoring.logs import STAMP_LENGTH
+from kvctl.dashboard.actions.menu import Menu
+from kvctl.dashboard.lookups import LOG_LINES_MAX, LogLine
+from kvctl.dashboard.pages.base import Lookup, Page, panel
+from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.widgets.fixed_table import REST, Cell, Column, FixedTable, Row
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, WARN, color_of_node
+from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.sorted_table import TailTable
+from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
+
+COLUMNS = (Column("TIME", 12), Column("NODE", 7), Column("MESSAGE", 20, most=REST))
+_SEVERITIES = {"DEBUG": 0, "INFO": 0, "WARNING": 1, "ERROR": 2, "CRITICAL": 2}
+_STYLES = (PLAIN, WARN, BAD)
+"""By severity."""
+_AT_LEAST = ("", "warnings and errors", "errors")
+"""The names of the filters, by minimum severity."""
+
+
+class LogsPage(Page):
+    """The seventh page."""
+
+    NAME = "logs"
+    SUMMARY = "node logs, merged by time"
+    KEYS = (
+        Key("left/right", "node", "choose({})"),
+        Key("v", "severity", "choose_severity"),
+        Key("enter", "full entry"),
+        Key("up/down", "scroll"),
+        Key("end", "follow"),
+        Key("/", "search"),
+    )
+    DEFAULT_CSS = """
+    LogsPage #log-nodes { height: 1; }
+    LogsPage #log-lines { height: 1fr; }
+    LogsPage #log-line { height: auto; max-height: 5; }
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._lines: deque[LogLine] = deque(maxlen=LOG_LINES_MAX)
+        self._chosen = ""
+        self._at_least = 0
+        """How severe a line has to be."""
+        self._names: tuple[str, ...] = ()
+        self._shown: tuple[object, ...] = ()
+        self._texts: dict[str, str] = {}
+
+    def compose(self) -> ComposeResult:
+        yield TextPane(id="log-nodes")
+        yield panel("log", TailTable(id="log-lines"))
+        yield WrappedText(id="log-line")
+
+    # ------------------------------------------------------------ reading
+
+    def lookup(self, view: ClusterView) -> Lookup | None:
+        return lambda reader: reader.new_log_lines()
+
+    def take(self, answer: object) -> None:
+        assert isinstance(answer, list)
+        if answer:
+            self._lines.extend(answer)
+            self.revision += 1
+
+    def forget(self) -> None:
+        self._lines.clear()
+        self.revision += 1
+
+    @property
+    def choosing_table(self) -> FixedTable | None:
+        """None if a single node is chosen."""
+        return None if self._chosen else self.table
+
+    @property
+    def selected_node(self) -> str:
+        """The chosen node, or that of the line under the cursor."""
+        return self._chosen or self.table.cursor_key.partition(" ")[0]
+
+    def show_node(self, name: str) -> None:
+        self._chosen = name
+
+    def menu(self, scene: Scene) -> Menu | None:
+        """The whole line."""
+        key = self.table.cursor_key
+        if key not in self._texts:
+            return None
+        return Menu(f"log entry from {key.partition(' ')[0]}", [self._texts[key]])
+
+    def action_choose(self, by: int) -> None:
+        """Show the log of another node, or of all."""
+        choices = ("", *self._names)
+        place = choices.index(self._chosen) if self._chosen in choices else 0
+        self._chosen = choices[(place + by) % len(choices)]
+
+    def action_choose_severity(self) -> None:
+        """Raise the minimum severity; after the highest one, show everything."""
+        self._at_least = (self._at_least + 1) % len(_AT_LEAST)
+
+    # ------------------------------------------------------------ showing
+
+    def paint(self, scene: Scene) -> None:
+        self._names = tuple(scene.view.nodes)
+        newest = self._lines[-1] if self._lines else None
+        shown = (self._names, self._chosen, self._at_least, scene.filter, newest)
+        if shown != self._shown:
+            self._shown = shown
+            lines = list(self._passing(scene))
+            self._texts = {_key(line): line.text for line, _ in lines}
+            self.table.show(
+                COLUMNS,
+                [_row(scene, line, severity) for line, severity in lines],
+                scene.why_empty(
+                    "no matching log entries" if self._lines else "loading...",
+                    "logs are not recorded; see the timeline page for events",
+                ),
+            )
+            self.query_one("#log-nodes", TextPane).show(self._choices())
+        self.query_one("#log-line", WrappedText).show(self._texts.get(self.table.cursor_key, ""))
+
+    def _passing(self, scene: Scene) -> Iterator[tuple[LogLine, int]]:
+        """The lines to show, with their severity: that of the node's line before, if one goes on
+        with it."""
+        latest: dict[str, int] = {}
+        for line in self._lines:
+            word = _said(line).partition(" ")[0]
+            severity = latest[line.node] = _SEVERITIES.get(word, latest.get(line.node, 0))
+            is_chosen = not self._chosen or line.node == self._chosen
+            if is_chosen and severity >= self._at_least and scene.matches(line.text):
+                yield line, severity
+
+    def _choices(self) -> Text:
+        text = Text()
+        for name in ("", *self._names):
+            text.append(f" {name or 'all'} ", "reverse" if name == self._chosen else DIM)
+        if self._at_least:
+            text.append(f"  {_AT_LEAST[self._at_least]} only", f"bold {_STYLES[self._at_least]}")
+        return text
+
+
+def _key(line: LogLine) -> str:
+    return f"{line.node} {line.number}"
+
+
+def _said(line: LogLine) -> str:
+    """A line without its stamp."""
+    is_stamped = line.text.startswith(line.at) and bool(line.at)
+    return line.text[STAMP_LENGTH + 1 :] if is_stamped else line.text
+
+
+def _time_of(line: LogLine) -> str:
+    """As the timeline shows it; "" without a stamp. The file has it in UTC."""
+    try:
+        return clock_time(round(datetime.fromisoformat(line.at).timestamp() * 1000))
+    except ValueError:
+        return ""
+
+
+def _row(scene: Scene, line: LogLine, severity: int) -> Row:
+    return Row(
+        _key(line),
+        (
+            Cell(_time_of(line), DIM),
+            Cell(line.node, color_of_node(scene.places.get(line.node, 0))),
+            Cell(_said(line), _STYLES[severity]),
+        ),
+    )

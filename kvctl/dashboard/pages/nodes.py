@@ -1,0 +1,40 @@
+"""All nodes with their load, and one node in detail."""
+
+from __future__ import annotations
+
+from textual.app import ComposeResult
+from textual.containers import Container
+
+from kvctl.dashboard.pages.base import Page, panel
+from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.widgets.node_detail import NodeDetail
+from kvctl.dashboard.widgets.node_rows import LOAD_COLUMNS, NODE_COLUMNS, node_rows
+from kvctl.dashboard.widgets.sorted_table import SortedTable
+
+
+class NodesPage(Page):
+    """The second page."""
+
+    NAME = "nodes"
+    SUMMARY = "node status and details"
+    SCOPED_CSS = False
+    DEFAULT_CSS = """
+    NodesPage #node-list { height: auto; max-height: 60%; }
+    NodesPage #node-detail { height: 1fr; }
+    .-vast NodesPage #nodes-body { layout: horizontal; }
+    .-vast NodesPage #node-list { width: 108; max-height: 100%; }
+    .-vast NodesPage #node-detail { width: 1fr; }
+    """
+
+    def compose(self) -> ComposeResult:
+        with Container(id="nodes-body"):
+            yield panel("nodes", SortedTable(id="node-list"))
+            yield panel("node details", NodeDetail(id="node-detail"))
+
+    def show_node(self, name: str) -> None:
+        self.table.move_to(name)
+
+    def paint(self, scene: Scene) -> None:
+        columns = (*NODE_COLUMNS, *LOAD_COLUMNS)
+        self.table.show(columns, node_rows(scene), scene.why_empty("no nodes yet"))
+        self.query_one(NodeDetail).paint(scene, self.selected_node)

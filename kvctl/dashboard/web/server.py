@@ -1,0 +1,62 @@
+"""The server of `kvctl dashboard --web`; `browser_rules` says whom it answers.
+
+It needs `textual-serve`, which is not installed everywhere.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from aiohttp import web
+from textual_serve.server import Server
+
+from kvctl.dashboard.web.origin_policy import HOST, headers_for, is_own_request, own_page
+
+SHUTDOWN_S = 1.0
+
+Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+class GuardedServer(Server):
+    """A server that checks requests."""
+
+    def __init__(self, command: str, *, port: int, title: str) -> None:
+        # With `exec` no shell stands between the server and a dashboard.
+        super().__init__(f"exec {command}", host=HOST, port=port, title=title)
+        self._headers = headers_for(port)
+
+    async def on_startup(self, app: web.Application) -> None:
+        """Print nothing."""
+
+    async def make_app(self) -> web.Application:
+        """The application, with the guard before it."""
+        app: web.Application = await self._make_app()
+        app.middlewares.append(self._guard)
+        return app
+
+    @web.middleware
+    async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        if not is_own_request(request.host, request.headers.get("Origin"), self.port):
+            return web.Response(
+                status=403,
+                text="forbidden: Host and Origin must match the dashboard's local address\n",
+            )
+        response = await handler(request)
+        if not response.prepared:
+            response.headers.update(self._headers)
+            if isinstance(response, web.Response) and response.content_type == "text/html":
+                response.text = own_page(response.text or "", self.title)
+        return response
+
+
+def run_server(command: str, *, port: int, title: str, tell: Callable[[str], None]) -> None:
+    """Serve until interrupted."""
+    web.run_app(
+        GuardedServer(command, port=port, title=title).make_app(),
+        host=HOST,
+        port=port,
+        # Called when it listens.
+        print=lambda *_: tell(f"serving {title} at http://{HOST}:{port} (press Ctrl+C to stop)"),
+        # Open tabs do not leave by themselves.
+        shutdown_timeout=SHUTDOWN_S,
+    )

@@ -1,0 +1,84 @@
+"""Where a replay is: its progress in words, and a bar with what happened."""
+
+from __future__ import annotations
+
+from rich.text import Text
+from textual.events import Click
+from textual.message import Message
+
+from kvctl.analysis.feeds.replay import Moment, ReplayFeed
+from kvctl.analysis.model.state import Condition
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, LINE, OK, WARN, sign_of
+from kvctl.dashboard.widgets.wrapped_text import TextPane
+
+SPEED_MIN, SPEED_MAX = 0.25, 64.0
+
+
+def change_speed(feed: ReplayFeed, steps: int) -> None:
+    """Double the speed for each step up, halve it for each step down, within limits."""
+    feed.speed = min(max(SPEED_MIN, feed.speed * 2.0**steps), SPEED_MAX)
+
+
+def progress_text(feed: ReplayFeed) -> str:
+    """`0:35/2:10 x2`, and whether it is paused."""
+    recording = feed.recording
+    shown = _minutes(feed.position_ms - recording.began_ms)
+    text = f"{shown}/{_minutes(recording.ended_ms - recording.began_ms)} x{feed.speed:g}"
+    if feed.paused:
+        return f"{text} paused"
+    return f"{text} ended" if feed.ended else text
+
+
+def _minutes(duration_ms: int) -> str:
+    seconds = max(0, duration_ms) // 1000
+    return f"{seconds // 60}:{seconds % 60:02d}"
+
+
+MARKS = {
+    Moment.BETTER: (sign_of(Condition.UP)[0], OK),
+    Moment.MEMBERS: ("+", "bold"),
+    Moment.CONFLICT: ("!", WARN),
+    Moment.FAULT: (sign_of(Condition.CUT)[0], BAD),
+    Moment.AWAY: (sign_of(Condition.DOWN)[0], BAD),
+}
+"""The mark of each kind of moment, and its style. The help explains them."""
+
+
+class ReplayBar(TextPane):
+    """The recording from its beginning to its end, with marks where something happened.
+
+    A click jumps there.
+    """
+
+    class Jumped(Message):
+        """The replay stands elsewhere."""
+
+    def __init__(self, feed: ReplayFeed) -> None:
+        super().__init__(id="replay-bar")
+        self._feed = feed
+
+    def paint(self) -> None:
+        """A line as wide as the screen; the present moment is reversed."""
+        recording, width = self._feed.recording, self.app.size.width
+        length_ms = max(1, recording.ended_ms - recording.began_ms)
+
+        def cell_of(at_ms: int) -> int:
+            return (at_ms - recording.began_ms) * (width - 1) // length_ms
+
+        marks: dict[int, Moment] = {}
+        for at_ms, moment in recording.moments:
+            cell = cell_of(at_ms)
+            marks[cell] = max(moment, marks.get(cell, moment))
+        here = cell_of(self._feed.position_ms)
+        line = Text()
+        for cell in range(width):
+            sign, style = MARKS[marks[cell]] if cell in marks else (LINE, DIM)
+            line.append(sign, f"{style} reverse" if cell == here else style)
+        self.show(line)
+
+    def on_click(self, event: Click) -> None:
+        """Jump to the moment that is shown there."""
+        recording = self._feed.recording
+        length_ms = recording.ended_ms - recording.began_ms
+        self._feed.seek(recording.began_ms + length_ms * event.x // max(1, self.size.width - 1))
+        self.post_message(self.Jumped())

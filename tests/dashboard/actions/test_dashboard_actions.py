@@ -1,0 +1,216 @@
+"""What keys and commands do to the cluster, and what they ask first."""
+
+from __future__ import annotations
+
+import threading
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+from textual.widgets import Button
+
+from kvctl.analysis.model.observation import Observation
+from kvctl.cluster.membership.change_request import WantedChange
+from kvctl.dashboard.actions.members import change_members
+from kvctl.dashboard.dialogs.common import ConfirmDialog
+from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
+from tests.dashboard.dashboard_pilot import (
+    NAMES,
+    NOW_MS,
+    Dashboard,
+    FakeCluster,
+    busy_cluster,
+    run_dashboard,
+)
+from tests.unit.analysis.model.scripted_cluster import (
+    BEGAN_MS,
+    all_up,
+    answered,
+    cluster_seen,
+    silent,
+)
+
+STRICT = {"n": 3, "r": 2, "w": 2, "mode": "strict"}
+
+
+def strict_cluster() -> list[Observation]:
+    told = (answered(name, BEGAN_MS + 1000, quorum=STRICT) for name in NAMES)
+    return [cluster_seen(mode="strict"), *told]
+
+
+def asks(dashboard: Dashboard) -> bool:
+    return isinstance(dashboard.app.screen, ConfirmDialog)
+
+
+def test_what_keys_do_to_a_node_is_told_with_its_command_and_undone(tmp_path: Path) -> None:
+    used = tmp_path / "used"
+
+    async def scenario(dashboard: Dashboard) -> None:
+        assert "press K to kill a node" in dashboard.notice, "nobody was here before"
+        await dashboard.play(
+            ("down K", ("kill", "n2"), "killed n2  [kvctl kill n2]  press U to undo"),
+            ("U", ("start", "n2"), "started n2  [kvctl start n2]"),
+            ("U", None, "nothing to undo"),
+            # A key that turns a state round goes by what was done, not by the last answer.
+            ("P", ("pause", "n2"), "paused n2"),
+            ("P", ("resume", "n2"), "resumed n2"),
+            ("K", ("kill", "n2"), "killed n2"),
+            ("R", ("start", "n2"), "started n2  [kvctl start n2]"),
+            ("R", ("restart", "n2"), "restarted n2"),
+            ("U", None, "cannot undo the last change: restarts are not reversible"),
+            ("U", ("kill", "n2"), "killed n2"),
+            ("H", ("heal", ""), "healed 1 fault"),
+        )
+        dashboard.cluster.faults = 0
+        await dashboard.play(("H", ("heal", ""), "no active faults to heal"))
+        assert used.exists()
+
+        dashboard.cluster.gate = threading.Event()
+        await dashboard.press("P")
+        assert dashboard.notice == "in progress...  [kvctl pause n2]"
+        await dashboard.press("P")
+        assert "still in progress" in dashboard.notice, "nobody knows yet what P means next"
+        await dashboard.press("2")
+        await dashboard.tell(silent("n4", NOW_MS + 10**6))
+        assert "○D down" in dashboard.text, "the screen waits for no action"
+        dashboard.cluster.calls.clear()
+        dashboard.cluster.gate.set()
+        await dashboard.until(lambda: dashboard.cluster.calls == [("pause", "n2")])
+
+    now_ms = iter(range(NOW_MS, NOW_MS + 10**6))
+    run_dashboard(scenario, *all_up(), used_mark=used, clock=lambda: next(now_ms))
+
+
+def test_typed_commands_do_the_same() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.play(
+            (
+                ":put cart 7",
+                ("put", "cart", b"7"),
+                "acknowledged by n1, n2; n4 stored a hint for n3",
+            ),
+            (":get cart", None, "cart: hello"),
+            (":hints hold", ("hold_hints", True), "paused hint delivery"),
+            ("U", ("hold_hints", False), "resumed hint delivery"),
+            (":handoff n4", ("push_hints", "n4"), "started handoff (12 hints pending)"),
+            (":repair", ("begin_repair",), "started anti-entropy repair of all nodes"),
+            (":link n1>n2 --drop", ("link", "n1>n2", {"drop": True}), "(fault f1)"),
+            (":partition n1,n2 n3,n4,n5", ("partition", "n1,n2", "n3,n4,n5"), "(fault f1)"),
+            ("U", ("heal", "f1"), "healed 1 fault"),
+            (":config set r=1 w=3", ("set_quorum", {"r": 1, "w": 3}), "set r=1, w=3"),
+            ("U", ("set_quorum", {"r": 2, "w": 2, "mode": "sloppy"}), "set r=2, w=2"),
+            (":pause n1,n2", None, "set r=2, w=2"),
+        )
+        assert "no read quorum." in dashboard.text, "it takes reads away, so it is asked about"
+        await dashboard.play(
+            ("y", ("pause", "n1", "n2"), "paused n1,n2"),
+            ("U", ("resume", "n1", "n2"), "resumed n1,n2"),
+            (":kil n1", None, "unknown command 'kil'  did you mean `kill`?"),
+            ("c", None, "unknown command"),
+        )
+        assert dashboard.app.query_one("#prompt-input").value == "config set r=2 w=2 mode=sloppy"
+
+    run_dashboard(scenario, *all_up())
+
+
+def test_only_nodes_that_a_command_changed_are_named_and_undone() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.cluster.left_alone = {"n1"}
+        await dashboard.play(
+            (":start n1", ("start", "n1"), "no nodes to start"),
+            ("U", None, "nothing to undo"),
+            (":start n1 n2", ("start", "n1", "n2"), "started n2  [kvctl start n1 n2]"),
+            ("U", ("kill", "n2"), "killed n2"),
+        )
+
+    run_dashboard(scenario, *all_up())
+
+
+def test_what_would_take_a_quorum_away_is_asked_first_and_cancel_has_the_focus() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.play(("K", ("kill", "n1"), "killed n1"))  # one of five may go
+        await dashboard.press("down", "K")
+        assert asks(dashboard) and "kvctl kill n2" in dashboard.text
+        assert "would have no write quorum" in dashboard.text
+        assert "n3,n4,n5 can read and write" in dashboard.text
+        assert isinstance(dashboard.app.focused, Button) and dashboard.app.focused.id == "cancel"
+        await dashboard.play(
+            ("enter", None, "canceled"),
+            ("K n", None, "canceled"),
+            ("K tab enter", ("kill", "n2"), "killed n2"),
+            ("R", ("start", "n2"), "started n2  [kvctl start n2]"),
+        )
+        await dashboard.tell(answered("n2", NOW_MS + 10**6, quorum=STRICT))
+        await dashboard.press("U")
+        assert asks(dashboard), "undoing it would take the quorum away, too"
+
+    run_dashboard(scenario, *strict_cluster(), clock=iter(range(NOW_MS, NOW_MS + 10**6)).__next__)
+
+
+def test_members_change_after_the_plan_was_shown_and_who_takes_something_away_types_it() -> None:
+    cluster = cluster_seen()
+    nodes = tuple(replace(one, dc="ab"[at % 2]) for at, one in enumerate(cluster.nodes))
+
+    async def scenario(dashboard: Dashboard) -> None:
+        places = tuple(NodeSpec(one.name, dc=one.dc) for one in nodes)
+        dashboard.cluster.config = ClusterConfig(nodes=places, replicas={"a": 2, "b": 1})
+        await dashboard.press("A")
+        await dashboard.until(lambda: asks(dashboard))
+        assert "12 range replicas will move (about 340 keys)." in dashboard.text
+        assert "kvctl node add --dc a --commit 7-ab" in dashboard.text
+        await dashboard.play(("enter", ("begin", "7-ab", "a"), "adding a node"))
+        dashboard.cluster.config = ClusterConfig(nodes=tuple(map(NodeSpec, NAMES)))
+        await dashboard.press("down", "D")
+        await dashboard.until(lambda: "type n2 to confirm" in dashboard.text)
+        await dashboard.press("n", "1", "enter")
+        assert asks(dashboard), "that is another node"
+        await dashboard.play(("backspace 2 enter", ("begin", "7-ab", "n2"), "decommissioning n2"))
+        await dashboard.press("W")
+        assert "All data on n2 will be deleted" in dashboard.text
+        await dashboard.play(("n tab 2 enter", ("wipe", "n2"), "wiped n2"))
+
+    run_dashboard(scenario, replace(cluster, nodes=nodes), *all_up()[1:])
+
+
+def test_a_plan_names_nodes_with_equal_shares_together() -> None:
+    class ManyNodes(FakeCluster):
+        def plan(self, wanted: WantedChange) -> PlanAnswer:
+            shares = {f"n{at}": ShareChange(before=1 / 30, after=1 / 31) for at in range(1, 31)}
+            shares["n31"] = ShareChange(before=0.0, after=1 / 31)
+            return replace(super().plan(wanted), shares=shares)
+
+    planned = change_members().perform(ManyNodes()).then
+    assert planned is not None
+    assert planned.preview[2:] == ("n1..n30   3.3% ->   3.2%", "n31       0.0% ->   3.2%")
+
+
+@pytest.mark.parametrize("read_only", [True, False])
+def test_what_cannot_be_done_is_said_and_leaves_nothing_to_undo(read_only: bool) -> None:
+    refused = {
+        ":config set r=9": "R must be between 1 and N=3, not 9",
+        ":config set n=9 r=9": "replication factor (N) of cluster 'demo' from 3 to 9",
+        ":partition n1,n2,n3 n3,n4,n5": "n3 is listed in more than one group",
+        ":partition n1,n2,n3,n4,n5": "needs at least one node on each side",
+        "K": "no quorum.  heal it.",
+        "U": "nothing to undo",
+    }
+    told = "this dashboard is read-only"
+    only_looking = {
+        "K": f"{told}  [kvctl kill n1]  run this command in a shell",
+        "H": f"{told}  [kvctl heal]  run this command in a shell",
+        ":put a b": f"{told}  [kvctl put a b]  run this command in a shell",
+        "U": told,
+        ":get a": "a: hello",
+    }
+
+    async def scenario(dashboard: Dashboard) -> None:
+        assert ("READ-ONLY" in dashboard.header) is read_only
+        assert ("K kill" in dashboard.text) is not read_only
+        dashboard.cluster.error = None if read_only else UnavailableError("no quorum.", "heal it.")
+        for keys, said in (only_looking if read_only else refused).items():
+            await dashboard.play((keys, None, said))
+            assert not asks(dashboard)
+
+    run_dashboard(scenario, *busy_cluster(), read_only=read_only)

@@ -1,0 +1,157 @@
+"""What keys show: pages, help, filters, the way back, a picture that stands still."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from rich.style import Style
+
+from kvctl.analysis.feeds.base import STALE_AFTER_MS
+from kvctl.analysis.feeds.recorder import Recorder
+from kvctl.analysis.feeds.replay import ReplayFeed, read_recording
+from kvctl.dashboard.dialogs.common import HelpDialog
+from kvctl.dashboard.dialogs.help_text import help_text
+from kvctl.dashboard.keymap import keys_for, keys_lines
+from kvctl.dashboard.pages import PAGES
+from kvctl.dashboard.pages.conflicts import ConflictsPage
+from kvctl.dashboard.pages.overview import OverviewPage
+from kvctl.dashboard.widgets.fixed_table import FixedTable
+from kvctl.dashboard.widgets.replay_control import MARKS
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
+from tests.dashboard.pages.hostile_text import CLEARS, flaws
+from tests.dashboard.scripted_feed import ScriptedFeed
+from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, all_up, answered, silent
+
+
+def test_every_key_works_by_itself_and_by_a_click_on_its_name() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        async def click(name: str, widget: str) -> None:
+            [(x, y)] = [
+                (one.index(name), y) for y, one in enumerate(dashboard.lines) if name in one
+            ]
+            region = dashboard.app.screen.query_one(widget).region
+            await dashboard.pilot.click(widget, offset=(x - region.x, y - region.y))
+
+        for key, name in PAGES.items():
+            await dashboard.press(key)
+            assert name == dashboard.app.page.NAME
+        await click("4 hints", "#keys")
+        await dashboard.until(lambda: dashboard.app.page.NAME == "hints")
+        await click("? help", "#keys")
+        await dashboard.until(lambda: isinstance(dashboard.app.screen, HelpDialog))
+        assert "hints: " in dashboard.text
+        await dashboard.press("escape", "2", "question_mark")
+        assert "nodes: node status" in dashboard.text
+        await click("K          kill", "#help")
+        await dashboard.until(lambda: dashboard.cluster.calls == [("kill", "n1")])
+
+    run_dashboard(scenario, *all_up())
+
+
+def test_help_and_a_wide_screen_name_every_key_and_mark() -> None:
+    signs = help_text(OverviewPage()).plain.partition("Legend")[2]
+    assert all(f"  {sign}" in signs for sign, _ in MARKS.values())
+    keys = keys_for(ConflictsPage(), can_act=True)
+    lines = keys_lines(tuple(PAGES.items()), "conflicts", keys, (200, 60))
+    shown = " ".join(line.plain for line in lines)
+    assert all(f" {key.name} {key.what}" in shown for key in keys)
+    spans = [span.style for line in lines for span in line.spans if isinstance(span.style, Style)]
+    pressed = {style.meta["@click"].split("'")[1] for style in spans if style.meta}
+    assert {"left", "right", "space", "escape", "slash", "V"} <= pressed, "two in one name are two"
+
+
+def test_a_picture_stands_still_when_it_is_frozen_or_its_feed_tells_nothing() -> None:
+    feed, now_ms = ScriptedFeed(*all_up()), [NOW_MS]
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("space")
+        await dashboard.tell(silent("n1", NOW_MS), silent("n2", NOW_MS))
+        assert "FROZEN +2" in dashboard.header and "○D down" not in dashboard.text
+        await dashboard.press("space")
+        assert "LIVE" in dashboard.header and "○D down" in dashboard.text
+
+        now_ms[0] += STALE_AFTER_MS + 1
+        await dashboard.settle()
+        assert "STALE" in dashboard.header
+        await dashboard.tell(answered("n1", now_ms[0]))
+        assert "LIVE" in dashboard.header
+        feed.fail(f"{CLEARS} is gone.")
+        await dashboard.until(lambda: r"a\x1b[2J" in dashboard.header)
+        assert "STALE" in dashboard.header and flaws(dashboard.lines, 120) == []
+        dashboard.app.observe(answered("n1", now_ms[0] + 1))
+        await dashboard.until(lambda: "LIVE" in dashboard.header)
+
+    run_dashboard(scenario, feed=feed, clock=lambda: now_ms[0])
+
+
+def test_a_filter_belongs_to_its_page_and_escape_goes_back_step_by_step() -> None:
+    emptied = {"2": "#node-list", "4": "#hint-queues", "5": "#pairs", "1": "#operations"}
+
+    async def scenario(dashboard: Dashboard) -> None:
+        table = dashboard.app.query_one("#nodes", FixedTable)
+        await dashboard.press("slash", *"n3")
+        assert [row.key for row in table.rows] == ["n3"], "it holds while it is typed"
+        await dashboard.press("enter", "slash", "n", "4")
+        assert [row.key for row in table.rows] == ["n4"]
+        await dashboard.press("escape")
+        assert [row.key for row in table.rows] == ["n3"], "the one before is back"
+        await dashboard.press("2")
+        assert "/n3" not in dashboard.header
+        await dashboard.press("1", "escape")
+        assert "/n3" not in dashboard.header and len(table.rows) == 5
+        for page, name in emptied.items():
+            await dashboard.press(page, "slash")
+            await dashboard.type("zebra")
+            line = dashboard.app.page.query_one(name, FixedTable).render_line(1)
+            assert line.text.strip() == "no matches for 'zebra'"
+            await dashboard.press("escape")
+
+        await dashboard.press("2", "w")
+        await dashboard.type("user:42")
+        ring = dashboard.app.view.ring
+        assert ring is not None
+        partition = ring.partition_of(b"user:42")
+        assert f"range {partition}" in dashboard.text
+        for number, owner in enumerate(ring.owners[partition], 1):
+            assert f"{owner}({number})" in dashboard.text
+        await dashboard.press("2", "down", "4", "escape")
+        assert "demo › nodes › n2" in dashboard.header
+        await dashboard.press("escape")
+        page = dashboard.app.query_one(OverviewPage)
+        assert "demo › overview › n3" in dashboard.header and page.walked_key == "user:42"
+        await dashboard.press("escape")
+        assert page.walked_key == ""
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+def test_what_was_watched_can_be_recorded_and_replayed(tmp_path: Path) -> None:
+    path = tmp_path / "r"
+
+    async def watch(dashboard: Dashboard) -> None:
+        assert "REC" in dashboard.header
+        await dashboard.tell(silent("n1", BEGAN_MS + 60_000))
+
+    with Recorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
+        run_dashboard(watch, *busy_cluster(), recorder=recorder)
+
+    async def replay(dashboard: Dashboard) -> None:
+        for page, words in (
+            ("3", "no sibling data recorded"),
+            ("5", "Merkle trees are not recorded"),
+            ("7", "logs are not recorded"),
+        ):
+            await dashboard.press("right", page)
+            assert words in dashboard.text
+        assert "REPLAY 0:15/1:00 x1" in dashboard.header
+        await dashboard.press("3", "left", "greater_than_sign", "greater_than_sign")
+        assert "REPLAY 0:10/1:00 x4" in dashboard.header, "the arrows choose no version here"
+        await dashboard.press("1", "less_than_sign", "space")
+        assert "x2 paused" in dashboard.header and "○D down" not in dashboard.text
+        feed.seek(BEGAN_MS + 58_000)
+        await dashboard.press("right")
+        assert "1:00/1:00" in dashboard.header and "○D down" in dashboard.text
+        await dashboard.play(*((key, None, "disabled during a replay") for key in "KU"))
+
+    feed = ReplayFeed(read_recording(path), clock=lambda: 0)
+    run_dashboard(replay, feed=feed, read_only=True)

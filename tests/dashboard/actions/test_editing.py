@@ -1,0 +1,84 @@
+"""What is edited by hand: untouched text is saved as it was, to the last byte."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from textual.document._document import Document
+from textual.events import Paste
+
+from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, VersionSeen
+from kvctl.dashboard.dialogs.edit import (
+    EditDialog,
+    SteadyTextArea,
+    WrittenFormError,
+    meant,
+    needs_written_form,
+    written,
+)
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
+from tests.dashboard.pages.hostile_text import KEYS, flaws
+
+ENDS = ("\n", "\r\n", "\r", "\u2028", "\u2029", "\f", "\v", "\x85", "\x1c", "\t", "\\", "\\n")
+texts = st.lists(
+    st.one_of(st.text(max_size=5), st.sampled_from(ENDS), st.sampled_from(KEYS)), max_size=8
+).map("".join)
+
+
+@given(texts)
+def test_what_an_editor_holds_of_any_text_is_that_text(text: str) -> None:
+    if needs_written_form(text):
+        form = written(text)
+        assert not needs_written_form(form)
+        assert meant(Document(form).text) == text
+    else:
+        assert Document(text).text == text
+
+
+EDITS = {
+    "untouched": ("mixed\nends\r\nin\rone\n", "", "mixed\nends\r\nin\rone\n"),
+    "untouched, without a code": (r"C:\temp\x41", "", r"C:\temp\x41"),
+    "changed": ('"C:\\new", "größe"', "x", 'x"C:\\new", "größe"'),
+    "changed among codes": ("one\r\ntwo\u2028\\", "x down end y", "xone\r\ntwo\u2028\\y"),
+    "pasted": ("", "paste:a\rb\r\nc\n", "a\nb\nc\n"),
+    "pasted what cannot be held": ("", "paste:\u2028", ""),
+    "pasted among codes": ("q\r", "paste:a\u2028\x1b[2J", "a\u2028\x1b[2Jq\r"),
+}
+
+
+def test_only_what_is_changed_is_changed() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.cluster.stored = {("n1", 1): b"", ("n2", 1): None}
+        await dashboard.press("3")
+        for number, (name, (before, keys, after)) in enumerate(EDITS.items()):
+            versions = (VersionSeen(("n1", 1), before), VersionSeen(("n2", 1), None))
+            conflict = KeyConflict("k", (("n1", 1), ("n2", 1)), versions)
+            await dashboard.tell(ConflictsSeen(NOW_MS + number, (conflict,)))
+            await dashboard.press("e")
+            area = dashboard.app.screen.query_one(SteadyTextArea)
+            assert area.text == (written(before) if needs_written_form(before) else before)
+            if keys.startswith("paste:"):
+                dashboard.app.post_message(Paste(keys.removeprefix("paste:")))
+                await dashboard.pilot.pause()
+                assert ("cannot insert text" in dashboard.text) == (after == ""), name
+            else:
+                await dashboard.press(*keys.split())
+            assert flaws(dashboard.lines, 120) == []
+            await dashboard.press("ctrl+s")
+            await dashboard.until(lambda: dashboard.cluster.calls)
+            assert dashboard.cluster.calls.pop()[-1] == after.encode(), name
+
+        await dashboard.press("e")
+        assert "Type \\\\ for a backslash" in dashboard.text
+        await dashboard.press("backslash", "ctrl+s")
+        assert isinstance(dashboard.app.screen, EditDialog)
+        assert "invalid escape sequence" in dashboard.text and dashboard.cluster.calls == []
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+@pytest.mark.parametrize("form", ["\\", "\\q", "\\x1", "\\u12", "\\Uffffffff", "\\ud800", "a\\\nb"])
+def test_half_a_code_means_nothing(form: str) -> None:
+    with pytest.raises(WrittenFormError, match="invalid escape sequence"):
+        meant(form)

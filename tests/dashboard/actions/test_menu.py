@@ -1,0 +1,113 @@
+"""What Enter opens, and what the cursor is on."""
+
+from __future__ import annotations
+
+import pytest
+from textual.events import Key
+
+from kvctl.analysis.model.observation import KeyConflict, ProcessWord, VersionSeen
+from kvctl.dashboard.lookups import LogLine
+from kvctl.dashboard.widgets.fixed_table import FixedTable
+from tests.dashboard.dashboard_pilot import (
+    NOW_MS,
+    Dashboard,
+    FakeReader,
+    busy_cluster,
+    run_dashboard,
+)
+from tests.unit.analysis.model.scripted_cluster import all_up, event, put_seen, silent
+
+
+def test_enter_shows_what_can_be_done_and_a_letter_or_a_click_does_it() -> None:
+    versions = (VersionSeen(("n1", 4), "a"), VersionSeen(("n2", 2), "b"))
+    reader = FakeReader(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions))
+
+    async def scenario(dashboard: Dashboard) -> None:
+        table = dashboard.app.query_one("#nodes", FixedTable)
+        for key, node in (("j", "n2"), ("G", "n5"), ("k", "n4"), ("g", "n1")):
+            await dashboard.press(key)
+            assert table.cursor_key == node, "letters move as arrows do"
+        assert (
+            dashboard.notice == "k has been remapped to move the cursor up; press K to kill a node"
+        )
+        await dashboard.play(*((key, None, f"{key} has been remapped") for key in "xurpah"))
+
+        await dashboard.press("j", "enter")
+        assert "K    kill n2                         kvctl kill n2" in dashboard.text
+        await dashboard.play(("K", ("kill", "n2"), "killed n2"))
+        await dashboard.press("enter")
+        assert "R    start n2" in dashboard.text and "K    kill n2" not in dashboard.text
+        await dashboard.press("j", "k", "enter")
+        assert (dashboard.app.page.NAME, dashboard.app.page.selected_node) == ("nodes", "n2")
+        await dashboard.press("enter")
+        await dashboard.pilot.click("Choices", offset=(2, 1))
+        await dashboard.until(lambda: dashboard.app.page.NAME == "logs")
+        await dashboard.press("3")
+        await dashboard.look_up()
+        await dashboard.press("enter", "t")
+        await dashboard.until(lambda: "drop  n2:2  b" in dashboard.text)
+        await dashboard.press("escape", "4")
+        await dashboard.play(("enter f", ("push_hints", "n4"), "12 hints pending"))
+
+    run_dashboard(scenario, *busy_cluster(), reader=reader)
+
+
+@pytest.mark.parametrize("key", ["enter", "escape", "slash"])
+def test_a_menu_closes_once_if_another_key_comes_with_enter(key: str) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("enter")
+        dashboard.app.post_message(Key("enter", None))
+        dashboard.app.post_message(Key(key, None))
+        await dashboard.settle()
+        assert len(dashboard.app.screen_stack) == 1
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+def test_enter_shows_what_a_row_has_cut_and_who_only_watches_is_offered_only_what_looks() -> None:
+    long = "2026-12-24T08:49:02.858Z INFO " + " ".join(f"word{at}" for at in range(90))
+    reader = FakeReader()
+    reader.lines = [LogLine("n1", 1, "2026-12-24T08:49:02.858Z", long)]
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("7")
+        await dashboard.look_up()
+        assert "word89" not in dashboard.text
+        await dashboard.press("enter", *"jjjjjjjjjjjj")
+        assert "word89" in dashboard.text
+        await dashboard.press("escape", "1", "enter")
+        assert "show the log of n1" in dashboard.text
+        assert "kill n1" not in dashboard.text and "decommission" not in dashboard.text
+        await dashboard.press("escape", "tab", "tab", "enter")
+        assert "n4 was the fallback node for n3." in dashboard.text
+        await dashboard.press("w")
+        assert "range " in dashboard.text
+
+    run_dashboard(scenario, *busy_cluster(), reader=reader, size=(80, 24), read_only=True)
+
+
+def test_a_cursor_stays_where_it_was_put_and_says_when_it_moved_by_itself() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.tell(*(put_seen(f"key{number}", NOW_MS + number) for number in range(30)))
+        table = dashboard.app.query_one("#operations", FixedTable)
+        assert table.scroll_offset.y == 0 and "put key29" in dashboard.text, "the newest is first"
+        await dashboard.press("tab", "tab", "down")
+        chosen = table.cursor_key
+        await dashboard.tell(put_seen("key30", NOW_MS + 30))
+        assert table.cursor_key == chosen
+
+        await dashboard.press("2", "1", "G", "slash")
+        await dashboard.type("up")
+        await dashboard.tell(silent("n5", NOW_MS, ProcessWord.PAUSED))
+        await dashboard.play(("K", None, "the selection moved to n4  press the key again"))
+        await dashboard.press("K")
+        assert "kvctl kill n4" in dashboard.text, "with two nodes away, it asks"
+        await dashboard.press("n", "slash")
+        await dashboard.type("n1")
+        await dashboard.press("K")
+        assert "kvctl kill n1" in dashboard.text, "who filters for a node means it"
+        await dashboard.press("n", "6")
+        await dashboard.tell(event("n2", 7, "member_down", at_ms=NOW_MS, member="n3"))
+        await dashboard.play(("K", None, "the selection moved to n3"))
+
+    run_dashboard(scenario, *all_up(), event("n1", 7, "was_stalled", at_ms=NOW_MS, stalled_ms=1))

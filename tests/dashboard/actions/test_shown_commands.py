@@ -1,0 +1,224 @@
+"""What the dashboard shows as a command does the same in a shell, and behind its own colon."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from collections.abc import Sequence
+from os import fsdecode
+from typing import Any
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+from textual.widgets import Input
+
+from kvctl.analysis.model.observation import KeyConflict, VersionSeen
+from kvctl.analysis.partition_plan import whole
+from kvctl.cli.app import find
+from kvctl.cli.command_table import COMMANDS as CLI_COMMANDS
+from kvctl.cli.invocation import Command
+from kvctl.cli.parameters import Given
+from kvctl.dashboard.actions import resolve
+from kvctl.dashboard.actions.action import Action
+from kvctl.dashboard.actions.commands import COMMANDS, meaning
+from kvctl.dashboard.command_line import IN_A_SHELL, parse_command
+from kvctl.dashboard.pages import PAGES
+from kvctl.text.command_hints import command_line
+from kvctl.text.shell_split import words_of
+from kvctl.text.width import width_of
+from kvctl.text.wrap import command_rows
+from kvctl_node.errors import InvalidRequestError
+from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
+from tests.dashboard.pages.hostile_text import KEYS
+from tests.unit.analysis.model.scripted_cluster import all_up, cluster_seen, view_after
+
+BASH = shutil.which("bash")
+VIEW = view_after(*all_up())
+OF_THE_DASHBOARD = {"help", "quit"}
+"""Commands that there are behind the colon only."""
+words = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=1, max_size=12)
+
+
+def taken_by_kvctl(line: Sequence[str]) -> dict[str, Any]:
+    """What kvctl reads the words after its name as; raises what it would say."""
+    given: Given = {}
+    command, rest = find(line, given)
+    assert isinstance(command, Command)
+    values = command.read(command.take(rest, given), given)
+    return {**{name: as_text(one) for name, one in values.items()}, "command": command.path}
+
+
+def as_text(value: Any) -> Any:
+    """A key is bytes to kvctl, and text to the dashboard."""
+    if isinstance(value, list):
+        return [as_text(one) for one in value]
+    return fsdecode(value) if isinstance(value, bytes) else value
+
+
+def done_by(name: str, *arguments: str) -> Action:
+    action = meaning(VIEW, name, *arguments)
+    assert isinstance(action, Action)
+    return action
+
+
+def actions_about_a_key(key: str, value: str) -> list[tuple[Action, dict[str, object]]]:
+    """Each with what kvctl has to take its command for."""
+    versions = (VersionSeen(("n1", 1), value), VersionSeen(("n2", 1), f"{value}\n"))
+    two = KeyConflict(key, (("n1", 1), ("n2", 1)), versions)
+    settled = {"command": "resolve", "key": key}
+    put = done_by("put", key, f"{value}.")  # a dash alone is standard input
+    return [
+        (put, {"command": "put", "key": key, "value": f"{value}."}),
+        (done_by("get", key), {"command": "get", "keys": [key]}),
+        (done_by("del", key), {"command": "del", "key": key}),
+        (resolve.take(two, ("n2", 1)), {**settled, "pick": "n2:1"}),
+        (resolve.merge(two), {**settled, "value": resolve.joined_text(two)}),
+        (resolve.settle(two, value), {**settled, "value": value}),
+    ]
+
+
+@pytest.mark.parametrize("cluster", [None, VIEW.cluster])
+def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str | None) -> None:
+    about_nodes = ("kill", "start", "stop", "pause", "resume", "restart", "wipe", "isolate")
+    for line in (
+        *(f"{command} n2" for command in about_nodes),
+        *("partition n1,n2 n3", "link n1>n2 --drop", "heal", "heal f1", "node add --dc b"),
+        *("node rm n2", "config set r=1 w=3 mode=strict", "hints hold", "hints release"),
+        *("handoff", "handoff n1", "merkle n1 n2", "repair", "repair n1,n2", "restart --all"),
+    ):
+        action = parse_command(line, VIEW, ())
+        assert isinstance(action, Action)
+        shown = command_line(action.words, cluster or "")
+        taken = taken_by_kvctl(words_of(shown)[1:])
+        assert line.startswith(taken["command"]) and taken["cluster"] == cluster
+        again = parse_command(shown, VIEW, ())
+        assert isinstance(again, Action) and again.words == action.words
+
+
+@pytest.mark.parametrize(
+    ("line", "same"),
+    [
+        ("kill @b", "kill n2 n4"),
+        ("kill --all", "kill @a @b"),
+        ("restart --all", "stop @a @b"),
+        ("partition @a @b", "partition n1,n3,n5 n2,n4"),
+        ("isolate @b", "partition n2,n4"),
+        ("link n1>@b --drop", "link n1>n2 n1>n4 --drop"),
+    ],
+)
+def test_a_word_for_many_nodes_means_them_behind_the_colon_too(line: str, same: str) -> None:
+    seen = cluster_seen()
+    nodes = tuple(replace(one, dc="ab"[at % 2]) for at, one in enumerate(seen.nodes))
+    view = view_after(replace(seen, nodes=nodes))
+    one, other = (parse_command(text, view, ()) for text in (line, same))
+    assert isinstance(one, Action) and isinstance(other, Action)
+    assert (one.takes_nodes, one.takes_links) == (other.takes_nodes, other.takes_links)
+
+
+@given(words, words)
+@example("-dash", "--value")
+@example("it's", "$(touch pwned)")
+@example("a\x1b[2J", "\u202e\n")
+def test_a_command_about_any_key_is_taken_as_that_key(key: str, value: str) -> None:
+    for action, meant in actions_about_a_key(key, value):
+        shown = command_line(action.words)
+        taken = taken_by_kvctl(words_of(shown)[1:])
+        assert {name: taken[name] for name in meant} == meant
+        if action.words[0] != "resolve":
+            again = parse_command(shown, VIEW, ())
+            assert isinstance(again, Action) and again.words == action.words
+
+
+@pytest.mark.skipif(BASH is None, reason="needs bash")
+def test_a_shell_gives_kvctl_the_very_arguments() -> None:
+    assert BASH is not None
+    script = 'kvctl() { printf "%s\\0" "$@" END; }\n'
+    expected: list[str] = []
+    for key in KEYS:
+        for action, _ in actions_about_a_key(key, f"{key}'$(touch pwned)`id`\\"):
+            script += "\n".join([command_line(action.words, "demo"), ""])
+            script += "\n".join([*command_rows(action.words, "demo", width=30), ""])
+            expected += [*("-c", "demo", *action.words, "END") * 2]
+    told = subprocess.run([BASH], input=script.encode(), check=True, capture_output=True)
+    assert told.stdout.decode().split("\0")[:-1] == expected
+
+
+def test_no_command_is_shown_that_no_shell_can_pass() -> None:
+    for action, _ in actions_about_a_key("a\0b", "v"):
+        assert command_line(action.words) == ""
+    versions = (VersionSeen(("n1", 1), "a", is_cut=True), VersionSeen(("n2", 1), "b"))
+    assert resolve.merge(KeyConflict("k", (("n1", 1), ("n2", 1)), versions)).words == ()
+
+
+@pytest.mark.parametrize(
+    ("line", "refusal"),
+    [
+        ("kvctl -c other kill n1", "only run commands on cluster 'demo'"),
+        ("scan user:", "`scan` is not available in the dashboard"),
+        ("put k -", "standard input"),
+        ("put k", "invalid arguments"),
+        ("config set r=x", "invalid arguments"),
+        ("node rm n1,n2", "invalid arguments"),
+        ("merkle n1 n1", "invalid arguments"),
+        ("kill n9", "unknown node 'n9'"),
+        ("kill 'n1", "unterminated quoted string"),
+    ],
+)
+def test_what_cannot_be_done_behind_the_colon_is_said(line: str, refusal: str) -> None:
+    with pytest.raises(InvalidRequestError, match=refusal):
+        parse_command(line, VIEW, ())
+
+
+def test_every_command_of_kvctl_does_something_behind_the_colon_or_is_said_not_to() -> None:
+    pages = tuple(PAGES.values())
+    assert CLI_COMMANDS.keys() - COMMANDS.keys() - set(pages) == IN_A_SHELL
+    for name, page in (("status", "nodes"), ("events", "timeline"), ("status -o json", "nodes")):
+        assert parse_command(name, VIEW, pages) == f"app.show_page('{page}')"
+    assert parse_command("logs n2", VIEW, pages) == "app.show_node('logs', 'n2')"
+
+
+def test_every_usage_is_one_that_kvctl_takes_and_a_shell_reads_as_words() -> None:
+    for name in COMMANDS.keys() - OF_THE_DASHBOARD:
+        line = COMMANDS[name].usage.replace("...", "")
+        bare = re.sub(r"\[[^]]*\]", "", line)
+        choices = [one for each in re.findall(r"\[([^]]*)\]", line) for one in each.split("|")]
+        for shown in (bare, *(bare + one for one in choices)):
+            taken_by_kvctl(words_of(shown))
+            unquoted = re.sub(r"'[^']*'", "", shown)
+            assert not set("<>|&;()$`*?!#") & set(unquoted), f"a shell would act on {shown}"
+
+
+# ------------------------------------------------------------------ on the screen
+
+
+def test_commands_on_the_screen_are_whole_and_name_the_cluster_that_was_named() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("ctrl+p")
+        dashboard.app.screen.query_one("Input", Input).value = "handoff"
+        await dashboard.until(lambda: COMMANDS["handoff"].usage in dashboard.text)
+        await dashboard.press("escape")
+        for length, told in ((30, "acknowledged"), (60, "command too long to show")):
+            dashboard.app.run_command(f"put {'k' * length} {'v' * length}")
+            await dashboard.until(lambda told=told: told in dashboard.notice)
+            is_whole = f"[kvctl put {'k' * length} {'v' * length}]" in dashboard.lines
+            assert is_whole == ("kvctl put" in dashboard.text) == (length == 30)
+        dashboard.app.cluster_option = "demo"
+        await dashboard.play(("P", ("pause", "n1"), "[kvctl -c demo pause n1]"))
+        await dashboard.press("X", "h")
+        assert "kvctl -c demo partition n1,n2 n3,n4,n5" in dashboard.text
+
+    run_dashboard(scenario, *busy_cluster(), size=(80, 24))
+
+
+def test_a_cut_of_many_links_is_shown_in_rows_that_a_shell_joins() -> None:
+    plan = whole(tuple(f"node-{place}" for place in range(8)))
+    for place in range(7):
+        plan = plan.with_turned((f"node-{place}", f"node-{place + 1}"))
+    for words in (plan.words(), ("resolve", "👧" * 10, "--value", "x")):
+        rows = command_rows(words, width=40)
+        assert len(rows) > 1 and all(width_of(row) <= 40 for row in rows)
+        assert all(row.endswith(" \\") for row in rows[:-1])
+        assert words_of("\n".join(rows).replace("\\\n", "")) == ["kvctl", *words]

@@ -1,0 +1,117 @@
+"""What is typed into a field stays there: it completes, is remembered, and acts on no node."""
+
+from __future__ import annotations
+
+import threading
+
+import pytest
+from textual.widgets import Input
+
+from kvctl.dashboard.command_line import completed
+from kvctl.dashboard.dialogs.common import ConfirmDialog
+from kvctl.dashboard.pages import PAGES
+from kvctl.dashboard.pages.overview import OverviewPage
+from kvctl.dashboard.screens import Dialog
+from kvctl.dashboard.widgets.prompt import PromptLine
+from tests.dashboard.dashboard_pilot import Dashboard, run_dashboard
+from tests.unit.analysis.model.scripted_cluster import all_up, cluster_seen, view_after
+
+TWELVE = view_after(cluster_seen(tuple(f"n{number}" for number in range(1, 13))))
+
+
+def prompt(dashboard: Dashboard) -> Input:
+    return dashboard.app.query_one(PromptLine).query_one(Input)
+
+
+def test_a_field_keeps_the_keys_completes_and_remembers() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("colon", *"whe", "tab", *"K1", "tab", "shift+tab", "K")
+        assert prompt(dashboard).value == "where K1K"
+        await dashboard.press("enter")
+        assert dashboard.app.query_one(OverviewPage).walked_key == "K1K"
+        await dashboard.press("colon")
+        await dashboard.type("where b")
+        await dashboard.press("slash", "up")
+        assert prompt(dashboard).value == "", "a filter is no command"
+        await dashboard.press("escape", "colon", "tab", "x", "up", "up", "up")
+        assert prompt(dashboard).value == "where K1K"
+        await dashboard.press("down", "down")
+        assert prompt(dashboard).value == "x"
+        dashboard.app.app_focus = False  # the terminal was left for another window
+        await dashboard.settle()
+        await dashboard.press("K")
+        assert prompt(dashboard).value == "xK"
+        dashboard.app.app_focus = True
+        await dashboard.pilot.click("#gossip")
+        await dashboard.until(lambda: not dashboard.app.query_one(PromptLine).display)
+        assert dashboard.app.focused is dashboard.app.query_one("#gossip")
+        assert dashboard.cluster.calls == []
+
+    run_dashboard(scenario, *all_up())
+
+
+@pytest.mark.parametrize(
+    ("typed", "whole"),
+    [
+        ("whe", "where "),
+        ("time", "timeline"),
+        ("kill", "kill "),
+        ("kill n1", "kill n1"),
+        ("kill n1 n", "kill n1 n2"),
+        ("partition n1,n2 n3,n", "partition n1,n2 n3,n4"),
+        ("config set mode=str", "config set mode=strict"),
+        ("hints rel", "hints release"),
+        *((nothing, "") for nothing in ("", "kill ", "kill x", "put a", "nothing")),
+    ],
+)
+def test_what_completes_a_command(typed: str, whole: str) -> None:
+    assert completed(typed, TWELVE, tuple(PAGES.values())) == whole
+
+
+def test_above_a_dialog_text_presses_no_key_and_ctrl_c_leaves(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    done: list[str] = []
+
+    async def scenario(dashboard: Dashboard) -> None:
+        app = dashboard.app
+        monkeypatch.setattr(app, "action_export_screen", lambda: done.append("a file"))
+        monkeypatch.setattr(app, "exit", lambda: done.append("left"))
+        for before, opens in (
+            ("question", "colon"),
+            ("question", "w"),
+            ("question_mark", "w"),
+            ("X", "colon"),
+            ("enter", "slash"),
+        ):
+            if before == "question":
+                await dashboard.press("colon")
+                await dashboard.type("pause n1,n2")
+                assert "y confirm  n cancel" in dashboard.text
+            else:
+                await dashboard.press(before)
+            assert isinstance(app.screen, Dialog)
+            await dashboard.press("ctrl+c")
+            assert done.pop() == "left"
+            await dashboard.press(opens, *"nyshmsq")
+            assert not isinstance(app.screen, Dialog)
+            assert prompt(dashboard).value == "nyshmsq"
+            assert (done, dashboard.cluster.calls) == ([], [])
+            await dashboard.press("shift+left", "ctrl+c")
+            assert (app.clipboard, done) == ("q", []), "what is selected is copied"
+            await dashboard.press("right", "ctrl+c", "escape")
+            assert done.pop() == "left"
+
+        await dashboard.press("W", "ctrl+c", "escape")
+        assert done.pop() == "left"
+
+        # A question that comes while a text is typed waits until that is entered.
+        dashboard.cluster.gate = threading.Event()
+        await dashboard.press("A", "colon")
+        dashboard.cluster.gate.set()
+        await dashboard.until(lambda: "in progress" not in dashboard.notice)
+        await dashboard.press("y", "enter")
+        await dashboard.until(lambda: isinstance(app.screen, ConfirmDialog))
+        assert dashboard.cluster.calls == [("plan", "")]
+
+    run_dashboard(scenario, *all_up())

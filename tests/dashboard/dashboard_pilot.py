@@ -1,0 +1,317 @@
+"""Driving the dashboard in tests: a scripted feed, a clock that stands still, and what is shown."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import threading
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest import mock
+
+from textual.pilot import Pilot
+from textual.widgets import Input
+
+from kvctl.analysis.feeds.base import Feed
+from kvctl.analysis.feeds.recorder import Recorder
+from kvctl.analysis.merkle_diff import LevelSeen, TreePosition
+from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, Observation
+from kvctl.cluster.membership.change_request import WantedChange
+from kvctl.dashboard.actions.key_requests import Dot
+from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.lookups import LogLine, Lookups
+from kvctl.dashboard.widgets.narration_pane import Story
+from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.errors import StoreError
+from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
+from tests.dashboard.scripted_feed import ScriptedFeed
+from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, NAMES, all_up, answered, put_seen
+
+SNAPSHOTS = Path(__file__).parent / "snapshots"
+NOW_MS = BEGAN_MS + 3000
+DEADLINE_S = 10.0
+
+
+class FakeCluster:
+    """Remembers what it was asked to do; `error` is raised instead, `gate` is waited for."""
+
+    def __init__(self) -> None:
+        self.calls: list[tuple[object, ...]] = []
+        self.reads: list[str] = []
+        """The keys that were read."""
+        self.error: StoreError | None = None
+        self.gate: threading.Event | None = None
+        self.stored: dict[Dot, bytes | None] = {("n1", 1): b"hello"}
+        """The versions of every key."""
+        self.faults = 1
+        """How many are in force."""
+        self.left_alone: set[str] = set()
+        """The nodes that are already as a command wants them."""
+        self.config = ClusterConfig(nodes=tuple(map(NodeSpec, NAMES)))
+        self.members = self.replicas = self
+
+    def __getattr__(self, command: str) -> Callable[..., object]:
+        if command.startswith("_"):
+            raise AttributeError(command)
+        return partial(self._do, command)
+
+    def _do(self, command: str, *arguments: object, wait: bool = False, **options: object) -> Any:
+        assert not wait, "the screen waits for no node"
+        self._answer()
+        self.calls.append((command, *arguments, *([options] if options else [])))
+        if command in ("kill", "start", "stop", "pause", "resume", "restart"):
+            return tuple(name for name in arguments if name not in self.left_alone)
+        answers = {"push_hints": SimpleNamespace(total=12), "heal": range(self.faults)}
+        return answers.get(command, "f1")
+
+    def _answer(self) -> None:
+        if self.gate is not None:
+            self.gate.wait(DEADLINE_S)
+        if self.error is not None:
+            raise self.error
+
+    def plan(self, wanted: WantedChange) -> PlanAnswer:
+        self._do("plan", *wanted.leaving, *(one.dc for one in wanted.joining))
+        shares = {"n1": ShareChange(before=0.2, after=0.25)}
+        return PlanAnswer(version="7-ab", epoch=7, moves=12, keys=340, bytes=0, shares=shares)
+
+    def begin(self, wanted: WantedChange, *, version: str) -> None:
+        self._do("begin", version, *wanted.leaving, *(one.dc for one in wanted.joining))
+
+    def leave_going(self, wanted: WantedChange) -> None:
+        assert self.calls[-1][0] == "begin"
+
+    def client(self, **_: object) -> AbstractContextManager[FakeCluster]:
+        return nullcontext(self)
+
+    def get(self, key: str) -> SimpleNamespace:
+        self._answer()
+        self.reads.append(key)
+        versions = [SimpleNamespace(dot=dot, value=value) for dot, value in self.stored.items()]
+        return SimpleNamespace(found=True, siblings=versions, context="seen")
+
+    def put(self, key: str, value: bytes | None, **_: object) -> SimpleNamespace:
+        self._do("put", key, value)
+        return SimpleNamespace(context="seen", acked=("n1", "n2"), hinted={"n4": "n3"})
+
+    def delete(self, key: str, **_: object) -> SimpleNamespace:
+        return self.put(key, None)
+
+
+class FakeReader:
+    """Answers what it was given; `asked` is what it was asked."""
+
+    def __init__(self, *conflicts: KeyConflict) -> None:
+        self.asked: list[object] = []
+        self.keys = conflicts
+        self.levels: dict[TreePosition, LevelSeen] = {}
+        self.lines: list[LogLine] = []
+
+    def conflicts(self) -> ConflictsSeen:
+        self.asked.append("conflicts")
+        return ConflictsSeen(NOW_MS + len(self.asked), self.keys)
+
+    def merkle_level(self, place: TreePosition) -> LevelSeen:
+        self.asked.append(place)
+        return self.levels.get(place, LevelSeen(place, problem="n2 does not answer"))
+
+    def new_log_lines(self) -> list[LogLine]:
+        self.asked.append("logs")
+        lines, self.lines = self.lines, []
+        return lines
+
+
+class Dashboard:
+    """An application under test."""
+
+    def __init__(
+        self, app: KvctlApp, pilot: Pilot[None], cluster: FakeCluster, feed: Feed | None
+    ) -> None:
+        self.app = app
+        self.pilot = pilot
+        self.cluster = cluster
+        self._feed = feed
+
+    async def tell(self, *observations: Observation) -> None:
+        """Let the feed tell these, and paint."""
+        assert isinstance(self._feed, ScriptedFeed)
+        self._feed.tell(*observations)
+        await self.settle()
+
+    async def settle(self) -> None:
+        """Paint, and wait until the screen shows it."""
+        self.app.paint()
+        await self.pilot.pause()
+        self.app.screen._compositor.render_partial_update()
+
+    async def look_up(self) -> None:
+        """Let the page look up what it wants to know, and paint."""
+        await self.app.look_up()
+        await self.settle()
+
+    async def press(self, *keys: str) -> None:
+        """Press keys, and paint."""
+        await self.pilot.press(*keys)
+        await self.settle()
+
+    async def type(self, text: str) -> None:
+        """Type a line into the field that is open, and press Enter."""
+        self.app.query_one("#prompt-input", Input).value += text
+        await self.press("enter")
+
+    async def play(self, *steps: tuple[str, object, str]) -> None:
+        """Take steps: keys (or a command with its colon), what the cluster is asked to do then, if
+        anything, and a part of what is said."""
+        for keys, call, said in steps:
+            self.cluster.calls.clear()
+            if keys.startswith(":"):
+                await self.press("colon")
+                await self.type(keys[1:])
+            else:
+                await self.press(*keys.split())
+            calls = [] if call is None else call if isinstance(call, list) else [call]
+            await self.until(lambda said=said: said in self.notice, keys)
+            assert self.cluster.calls == calls, keys
+
+    async def until(self, condition: Callable[[], object], what: str = "") -> None:
+        """Wait for something that another thread does."""
+        ends_s = time.monotonic() + DEADLINE_S
+        while not condition():
+            assert time.monotonic() < ends_s, f"{what}: {self.notice}\n{self.text}"
+            self.app.paint()
+            await self.pilot.pause(0.01)
+        await self.settle()
+
+    @property
+    def lines(self) -> list[str]:
+        """What the screen shows, line by line."""
+        return [
+            "".join(segment.text for segment in strip).rstrip()
+            for strip in self.app.screen._compositor.render_strips()
+        ]
+
+    @property
+    def text(self) -> str:
+        """What the screen shows."""
+        return "\n".join(self.lines)
+
+    @property
+    def rows(self) -> list[str]:
+        """The same without the borders at the left and the right."""
+        return [line.removeprefix("│").removesuffix("│").rstrip() for line in self.lines]
+
+    @property
+    def header(self) -> str:
+        """The first line."""
+        return self.lines[0]
+
+    @property
+    def notice(self) -> str:
+        """What was said last."""
+        return str(self.app.query_one("#notice").render())
+
+
+def busy_cluster() -> list[Observation]:
+    """Five nodes, some operations, a few hints."""
+    told = all_up()
+    told += [
+        answered("n4", BEGAN_MS + 2000, hints=[{"target": "n3", "count": 12}]),
+        put_seen("user:1", BEGAN_MS + 1500),
+        put_seen("user:2", BEGAN_MS + 2500, n4="n3"),
+    ]
+    return told
+
+
+@asynccontextmanager
+async def quick(pilot: Pilot[None]) -> AsyncIterator[None]:
+    """After every key, wait until all that follows from it at once is done.
+
+    Textual sends a message to each widget for that, several times, and then waits until the process
+    is idle. That took three quarters of the time of these tests. And it draws each picture on the
+    way, for no terminal: here only those are drawn at which a test settles.
+    """
+    loop: Any = asyncio.get_running_loop()
+
+    async def all_done(*_: float) -> bool:
+        while True:
+            while loop._ready:  # what is left waits for a timer, a thread or a key
+                await asyncio.sleep(0)
+            screen = pilot.app.screen
+            if not (screen._callbacks or screen._dirty_widgets or screen._layout_required):
+                return True
+            screen._on_timer_update()
+
+    with (
+        mock.patch("textual.app.wait_for_idle", all_done),
+        mock.patch("textual.pilot.wait_for_idle", all_done),
+        mock.patch.object(pilot, "_wait_for_screen", all_done),
+        mock.patch("textual._compositor.Compositor.render_update", lambda *_, **__: None),
+    ):
+        yield
+
+
+def run_dashboard(
+    scenario: Callable[[Dashboard], Awaitable[None]],
+    *observations: Observation,
+    size: tuple[int, int] = (120, 35),
+    read_only: bool = False,
+    ascii: bool = False,
+    feed: Feed | None = None,
+    clock: Callable[[], int] = lambda: NOW_MS,
+    recorder: Recorder | None = None,
+    reader: Lookups | None = None,
+    story: Story | None = None,
+    used_mark: Path | None = None,
+) -> None:
+    """Run a scenario against a dashboard that was told these observations."""
+    cluster = FakeCluster()
+    source: Feed = ScriptedFeed(*observations) if feed is None else feed
+    app = KvctlApp(
+        source,
+        clock=clock,
+        open_cluster=lambda: cluster,
+        open_lookups=None if reader is None else lambda: reader,
+        recorder=recorder,
+        ascii=ascii,
+        paints_per_s=0,
+        read_only=read_only,
+        story=story,
+        used_mark=used_mark,
+    )
+
+    run_app(scenario, app, size, cluster, source)
+
+
+def run_app(
+    scenario: Callable[[Dashboard], Awaitable[None]],
+    app: KvctlApp,
+    size: tuple[int, int] = (120, 40),
+    cluster: FakeCluster | None = None,
+    feed: Feed | None = None,
+) -> None:
+    """Run a scenario against this application, such as the lab's."""
+
+    async def run() -> None:
+        async with app.run_test(size=size) as pilot, quick(pilot):
+            await app.load_rest()
+            dashboard = Dashboard(app, pilot, cluster or FakeCluster(), feed)
+            await dashboard.settle()
+            await scenario(dashboard)
+
+    asyncio.run(run())
+
+
+def assert_snapshot(name: str, text: str) -> None:
+    """Compare `page-80x24` with `snapshots/page/80x24.txt`; UPDATE_SNAPSHOTS=1 writes it anew."""
+    page, _, size = name.partition("-")
+    path = SNAPSHOTS / page / f"{size}.txt"
+    if os.environ.get("UPDATE_SNAPSHOTS") == "1":
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text + "\n", encoding="utf-8")
+    assert path.exists(), f"no snapshot {name}; UPDATE_SNAPSHOTS=1 makes it"
+    assert text + "\n" == path.read_text(encoding="utf-8"), f"{name} differs"

@@ -1,0 +1,178 @@
+"""The dashboard in a real browser: live, read-only unless asked, and closed to everybody else."""
+
+from __future__ import annotations
+
+import re
+import signal
+import subprocess
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from typing import Any
+from urllib.parse import urlsplit
+
+import psutil
+import pytest
+from aiohttp import web
+
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.models import UP
+from tests.cluster.command_process import start_kvctl
+from tests.dashboard.end_to_end.browser import (
+    DEADLINE_S,
+    REBOUND,
+    Browse,
+    Browser,
+    browsing,
+    find_browser,
+)
+from tests.dashboard.end_to_end.test_dashboard_pty import shows_all_up, states
+from tests.ports import free_ports
+
+LOOPBACK = {"127.0.0.1", "localhost"}
+
+AN_EVENT = re.compile(r"\d\d:\d\d:\d\d\.\d\d\d +[●◇│]")
+"""As the timeline shows it: when, and who told it."""
+
+
+@pytest.fixture(scope="module")
+def browse(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browse]:
+    """With a browser that the tests share: its start takes longer than either of them."""
+    found = find_browser()
+    if found is None:
+        pytest.skip("no Chromium is installed here; the dashboard in a browser is not tested")
+    with browsing(found, tmp_path_factory.mktemp("browser") / "profile") as browse:
+        yield browse
+
+
+@pytest.fixture
+def cluster(three_nodes: Cluster) -> Cluster:
+    """Tests leave all of them up."""
+    return three_nodes
+
+
+class Served:
+    """A dashboard that is served."""
+
+    def __init__(self, port: int, process: subprocess.Popen[str]) -> None:
+        self.port = port
+        self.url = f"http://127.0.0.1:{port}/"
+        self.process = process
+
+    def tabs(self) -> list[psutil.Process]:
+        """The dashboards behind browser tabs; a node that one of them started is none."""
+        below = psutil.Process(self.process.pid).children(recursive=True)
+        return [one for one in below if "dashboard" in command_of(one)]
+
+    def end(self, by: signal.Signals) -> None:
+        """End the server by a signal; no process of a tab is left behind."""
+        tabs = self.tabs()
+        self.process.send_signal(by)
+        self.process.wait(DEADLINE_S)
+        _, left = psutil.wait_procs(tabs, DEADLINE_S)
+        assert not left, f"still there: {left}"
+
+
+def command_of(process: psutil.Process) -> list[str]:
+    """Its command line; empty once it has ended."""
+    try:
+        return process.cmdline()
+    except psutil.NoSuchProcess:
+        return []
+
+
+@contextmanager
+def served(cluster: Cluster, *options: str) -> Iterator[Served]:
+    """Serve the dashboard of a cluster; ended by ctrl+c, unless a test has ended it."""
+    [port] = free_ports(1)
+    arguments = ["-c", cluster.name, "dashboard", "--web", "--port", str(port), *options]
+    process = start_kvctl(cluster.home, *arguments, stdout=None, start_new_session=True)
+    assert process.stderr is not None
+    try:
+        said = process.stderr.readline()
+        assert f"http://127.0.0.1:{port}" in said, said
+        server = Served(port, process)
+        yield server
+        if process.returncode is None:
+            server.end(signal.SIGINT)
+    finally:
+        process.kill()
+        process.wait(DEADLINE_S)
+        process.stderr.close()
+
+
+def test_a_page_shows_the_live_cluster_and_changes_nothing(
+    browse: Browse, cluster: Cluster
+) -> None:
+    with served(cluster) as server:
+
+        async def scenario(browser: Browser) -> None:
+            await browser.open(server.url)
+            await browser.until(shows_all_up)
+            assert server.tabs()
+            await browser.evaluate("document.querySelector('textarea').focus()")
+            await browser.press("K")
+            await browser.until(lambda text: "this dashboard is read-only" in text)
+            cluster.client().put("from-a-terminal", b"1")
+            await browser.until(lambda text: "put from-a-terminal" in text)
+            await browser.press("6")
+            await browser.until(AN_EVENT.search)
+            await browser.press("s")
+            await browser.until(lambda text: "cannot save files" in text)
+            await browser.open("about:blank")
+            await browser.until(lambda _: not server.tabs())
+            asked = [urlsplit(one).hostname for one in browser.requested if "://" in one]
+            assert asked and set(asked) <= LOOPBACK, browser.requested
+            assert {"http", "ws"} <= {urlsplit(one).scheme for one in browser.requested}
+            assert browser.failed == []
+            assert not [one for one in browser.console if "Security Policy" in one]
+
+        browse(scenario)
+    assert set(states(cluster).values()) == {UP}
+
+
+Page = Callable[[web.Request], Coroutine[Any, Any, web.Response]]
+
+FOREIGN = """<!DOCTYPE html><title>elsewhere</title><iframe src="{url}"></iframe><script>
+async function tries() {{
+  const opened = await new Promise((resolve) => {{
+    const socket = new WebSocket("{url}ws?width=80&height=24".replace("http", "ws"));
+    socket.onopen = () => resolve("open"); socket.onerror = () => resolve("refused");
+  }});
+  const read = await fetch("{url}").then(() => "read", () => "refused");
+  return opened + " " + read;
+}}
+</script>"""
+
+
+def test_other_pages_and_other_names_for_this_machine_are_refused(
+    browse: Browse, cluster: Cluster
+) -> None:
+    with served(cluster) as server:
+
+        async def scenario(browser: Browser) -> None:
+            async def page(request: web.Request) -> web.Response:
+                return web.Response(text=FOREIGN.format(url=server.url), content_type="text/html")
+
+            elsewhere = web.Application()
+            elsewhere.router.add_get("/", page)
+            runner = web.AppRunner(elsewhere)
+            await runner.setup()
+            try:
+                site = web.TCPSite(runner, "127.0.0.1", 0)
+                await site.start()
+                host, port = runner.addresses[0][:2]
+                await browser.open(f"http://{host}:{port}/")
+                await browser.until_true("document.title == 'elsewhere'")
+                assert await browser.evaluate("tries()") == "refused refused"
+                await browser.until(
+                    lambda _: any("frame-ancestors" in one for one in browser.console)
+                )
+            finally:
+                await runner.cleanup()
+            await browser.open(f"http://{REBOUND}:{server.port}/")
+            await browser.until_true("document.body.innerText.includes('must match the dashboard')")
+            assert not server.tabs(), "nothing was started for any of them"
+            await browser.open(f"http://localhost:{server.port}/")
+            await browser.until(shows_all_up)
+
+        browse(scenario)

@@ -1,0 +1,152 @@
+"""Serving the dashboard to browsers: what may be asked, and what is started."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+
+import pytest
+
+from kvctl.dashboard.web import launch, origin_policy
+from tests.ports import free_ports
+
+DEADLINE_S = 30.0
+
+
+@pytest.mark.parametrize(
+    ("host", "origin", "is_own"),
+    [
+        ("127.0.0.1:8765", None, True),
+        ("127.0.0.1:8765", "http://127.0.0.1:8765", True),
+        ("localhost:8765", "http://localhost:8765", True),
+        ("127.0.0.1:8765", "http://evil.example", False),
+        ("127.0.0.1:8765", "https://127.0.0.1:8765", False),
+        ("127.0.0.1:8765", "null", False),
+        ("rebound.example:8765", None, False),
+        ("127.0.0.1:9999", None, False),
+        ("", None, False),
+    ],
+)
+def test_only_this_very_page_may_ask(host: str, origin: str | None, is_own: bool) -> None:
+    assert origin_policy.is_own_request(host, origin, 8765) is is_own
+
+
+def test_dashboards_behind_a_browser_are_read_only_unless_asked_otherwise() -> None:
+    words = shlex.split(
+        launch.dashboard_command(cluster="demo", replay=None, writable=False, ascii_only=False)
+    )
+    assert words[1:] == ["-P", "-m", "kvctl", "-c", "demo", "dashboard", "--read-only"]
+    writable = launch.dashboard_command(cluster="demo", replay=None, writable=True, ascii_only=True)
+    assert "--read-only" not in writable and writable.endswith("--ascii")
+
+
+def test_a_file_name_is_one_word_of_the_shell() -> None:
+    command = launch.dashboard_command(
+        cluster="", replay="/a b/$(rm).rec", writable=False, ascii_only=False
+    )
+    assert shlex.split(command)[-2:] == ["--replay", "/a b/$(rm).rec"]
+
+
+def test_the_page_has_a_title_and_fetches_nothing_from_other_servers() -> None:
+    page = (
+        "<head>\n"
+        '<link rel="stylesheet" href="http://127.0.0.1:8765/static/css/xterm.css" />\n'
+        '<link\n  rel="stylesheet"\n  href="https://fonts.example.com/css?family=Mono"\n/>'
+    )
+    kept = origin_policy.own_page(page, "of <demo>")
+    assert "<title>of &lt;demo&gt;</title>" in kept
+    assert "xterm.css" in kept and "fonts.example.com" not in kept
+
+
+def test_without_textual_serve_one_is_told_what_to_install(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(launch, "find_spec", lambda _: None)
+    with pytest.raises(launch.WebServerError) as caught:
+        launch.serve("true", port=8765, title="kvctl", tell=print)
+    assert "pip install textual-serve" in caught.value.hint
+
+
+def test_a_port_that_is_taken_is_said_before_anything_is_served() -> None:
+    pytest.importorskip("textual_serve")
+    with socket.socket() as taken:
+        taken.bind(("127.0.0.1", 0))
+        taken.listen()
+        with pytest.raises(launch.WebServerError) as caught:
+            launch.serve("true", port=taken.getsockname()[1], title="kvctl", tell=print)
+    assert "--port" in caught.value.hint
+
+
+BUSY_TAB = """
+import os, sys
+from kvctl.dashboard.web.launch import end_without_server
+end_without_server()
+os.write(1, b"busy")
+os.set_blocking(2, True)
+while True:
+    os.write(2, bytes(65536))  # blocks: nobody takes it
+"""
+
+
+@pytest.mark.parametrize("how", ["server gone", "SIGTERM"])
+def test_a_busy_dashboard_behind_a_tab_ends(how: str) -> None:
+    tab = subprocess.Popen(
+        [sys.executable, "-c", BUSY_TAB],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    )
+    assert tab.stdin and tab.stdout and tab.stderr
+    try:
+        assert tab.stdout.read(4) == b"busy"
+        if how == "SIGTERM":
+            tab.terminate()
+        else:
+            tab.stdin.close()
+        tab.wait(DEADLINE_S)
+    finally:
+        tab.kill()
+        for pipe in (tab.stdin, tab.stdout, tab.stderr):
+            pipe.close()
+
+
+SERVER = """
+import functools, sys
+from kvctl.dashboard.web import browser_rules, web
+tell = functools.partial(print, flush=True)
+web.serve(sys.argv[1], port=int(sys.argv[2]), title="kvctl", tell=tell)
+"""
+DEAF_TAB = "import sys; print('__GANGLION__', flush=True); sys.stdin.buffer.read()"
+
+
+def test_ctrl_c_ends_the_server_although_a_tab_is_open() -> None:
+    pytest.importorskip("textual_serve")
+    import aiohttp
+
+    [port] = free_ports(1)
+    command = shlex.join([sys.executable, "-c", DEAF_TAB])
+    server = subprocess.Popen(
+        [sys.executable, "-c", SERVER, command, str(port)], stdout=subprocess.PIPE, text=True
+    )
+
+    async def interrupt_with_an_open_tab() -> None:
+        async with (
+            aiohttp.ClientSession() as session,
+            session.ws_connect(f"http://127.0.0.1:{port}/ws") as tab,
+        ):
+            await tab.send_json(["ping", 1])
+            assert await tab.receive_json() == ["pong", 1]
+            server.send_signal(signal.SIGINT)
+            await asyncio.to_thread(server.wait, DEADLINE_S)
+
+    assert server.stdout
+    try:
+        assert str(port) in server.stdout.readline()
+        asyncio.run(interrupt_with_an_open_tab())
+    finally:
+        server.kill()
+        server.stdout.close()

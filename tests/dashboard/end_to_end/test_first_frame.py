@@ -1,0 +1,61 @@
+"""What is loaded before the first picture, and what after it."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+
+import pytest
+
+from kvctl.analysis.model.observation import Observation
+from kvctl.dashboard import app_base
+from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.pages import PAGES
+from kvctl.dashboard.pages.base import Page
+from tests.dashboard.dashboard_pilot import DEADLINE_S, NOW_MS
+from tests.dashboard.scripted_feed import ScriptedFeed
+from tests.unit.analysis.model.scripted_cluster import all_up, cluster_seen
+
+LATER = (
+    *(f"kvctl.dashboard.pages.{name}" for name in PAGES.values() if name != "overview"),
+    "textual.widgets._text_area",
+)
+
+
+def test_the_application_is_imported_without_what_the_first_picture_does_not_need() -> None:
+    code = "import sys, kvctl.dashboard.app; print(*sys.modules)"
+    done = subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True)
+    loaded = set(done.stdout.split())
+    assert "kvctl.dashboard.pages.overview" in loaded
+    assert loaded.isdisjoint(LATER)
+
+
+def test_a_key_that_comes_before_the_other_pages_waits_for_them() -> None:
+    async def scenario() -> None:
+        app = KvctlApp(ScriptedFeed(*all_up()), clock=lambda: NOW_MS, paints_per_s=0)
+        async with app.run_test() as pilot:
+            assert [page.NAME for page in app.query(Page)] == ["overview"]
+            await pilot.press("2", "slash", "n")
+            assert app.page.NAME == "nodes"
+            assert app.focused is not None and app.focused.id == "prompt-input"
+            assert {page.NAME for page in app.query(Page)} == {*PAGES.values()}
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("told", [all_up(), [cluster_seen()], []], ids=["up", "silent", "nothing"])
+def test_the_other_pages_come_by_themselves_whatever_the_nodes_say(
+    told: list[Observation], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(app_base, "FIRST_PICTURE_S", 0.01)
+
+    async def scenario() -> None:
+        app = KvctlApp(ScriptedFeed(*told), clock=lambda: NOW_MS)
+        async with app.run_test() as pilot, asyncio.timeout(DEADLINE_S):
+            while len(app.query(Page)) < len(PAGES):
+                await pilot.pause(0.01)
+            assert app.scene is not None, "the picture came first"
+            assert len(app.scene.view.nodes) == (5 if told else 0)
+
+    asyncio.run(scenario())

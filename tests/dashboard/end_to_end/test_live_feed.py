@@ -1,0 +1,265 @@
+"""The live feed against real nodes: whatever happens to them, it goes on and tells the truth."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import time
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from kvctl.analysis.feeds.base import FeedError
+from kvctl.analysis.feeds.live import LiveFeed, ProcessSeen
+from kvctl.analysis.feeds.process_lookup import ProcessLookup
+from kvctl.analysis.feeds.refresh_rate import Pace
+from kvctl.analysis.model.connectivity import conditions_of
+from kvctl.analysis.model.observation import NodeAnswered, NodeSilent, Observation, ProcessWord
+from kvctl.analysis.model.reducer import reduce
+from kvctl.analysis.model.state import ClusterView, Condition
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.processes import version_skew
+from kvctl_node import VERSION
+from kvctl_node.protocol.events import NodeEvent, read_event
+
+DEADLINE_S = 60.0
+
+
+def wall_clock_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+class Watcher:
+    """A sink that reduces and remembers."""
+
+    def __init__(self) -> None:
+        self.view = ClusterView()
+        self.observed: list[Observation] = []
+
+    def observe(self, observation: Observation) -> None:
+        self.observed.append(observation)
+        self.view = reduce(self.view, observation)
+
+    def replace(self, view: ClusterView) -> None:
+        self.view = view
+
+    async def until(self, condition: Callable[[ClusterView], object]) -> None:
+        """Wait for the view to be so."""
+        async with asyncio.timeout(DEADLINE_S):
+            while not condition(self.view):
+                await asyncio.sleep(0.02)
+
+    def answers_of(self, node: str) -> int:
+        """How often a node has answered."""
+        return sum(isinstance(one, NodeAnswered) and one.node == node for one in self.observed)
+
+
+@pytest.fixture
+def cluster(three_nodes: Cluster) -> Cluster:
+    """Tests leave all of them up."""
+    return three_nodes
+
+
+def feed_of(cluster: Cluster) -> LiveFeed:
+    return LiveFeed(
+        cluster.name,
+        clock=wall_clock_ms,
+        look_up=ProcessLookup(cluster.name, cluster.home),
+        home=cluster.home,
+    )
+
+
+def watch(cluster: Cluster, scenario: Callable[[Watcher], Awaitable[None]]) -> None:
+    """Run a scenario while the feed runs."""
+
+    async def run() -> None:
+        watcher = Watcher()
+        task = asyncio.create_task(feed_of(cluster).run(watcher))
+        try:
+            await watcher.until(is_all_up)
+            await scenario(watcher)
+        finally:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+
+    asyncio.run(run())
+
+
+def is_all_up(view: ClusterView) -> bool:
+    """Three nodes, all up."""
+    return len(view.nodes) == 3 and set(conditions_of(view).values()) == {Condition.UP}
+
+
+def test_operations_of_other_clients_are_seen_once_with_their_replicas(cluster: Cluster) -> None:
+    client = cluster.client()
+    keys = [f"traced{number}" for number in range(12)]
+
+    async def scenario(watcher: Watcher) -> None:
+        for key in keys:
+            await asyncio.to_thread(client.put, key, b"v")
+        await asyncio.to_thread(client.get, "never written")
+        await watcher.until(
+            lambda view: {one.key for one in view.operations} >= {*keys, "never written"}
+        )
+        told = [one.key for one in watcher.view.operations if one.key in keys]
+        assert sorted(told) == sorted(keys), "each once, though it is asked every second"
+        for operation in watcher.view.operations:
+            assert sorted(operation.asked) == ["n1", "n2", "n3"]
+            assert operation.coordinator in operation.answered
+        assert watcher.view.operations[-1].outcome == "not found"
+
+    watch(cluster, scenario)
+
+
+def test_a_running_node_is_not_called_silent_before_it_was_asked_twice(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ask = LiveFeed._ask
+    asked: set[str] = set()
+
+    async def too_late_at_first(
+        feed: LiveFeed, socket: Any, first_id: int, node: str, **how: Any
+    ) -> Any:
+        if node not in asked:
+            asked.add(node)
+            return {}
+        return await ask(feed, socket, first_id, node, **how)
+
+    monkeypatch.setattr(LiveFeed, "_ask", too_late_at_first)
+
+    async def scenario(watcher: Watcher) -> None:
+        await watcher.until(is_all_up)
+        assert asked == set(cluster.nodes)
+        assert not any(isinstance(one, NodeSilent) for one in watcher.observed)
+
+    watch(cluster, scenario)
+
+
+def test_a_node_is_dead_stopped_or_paused_and_the_others_are_asked_on(cluster: Cluster) -> None:
+    async def scenario(watcher: Watcher) -> None:
+        await asyncio.to_thread(cluster.kill, "n3")
+        await watcher.until(lambda view: view.nodes["n3"].process is ProcessWord.DEAD)
+        await asyncio.to_thread(cluster.start, "n3")
+        await watcher.until(is_all_up)
+        assert watcher.view.nodes["n3"].said.generation >= 2
+        await asyncio.to_thread(cluster.stop, "n3")
+        await watcher.until(lambda view: view.nodes["n3"].process is ProcessWord.STOPPED)
+        await asyncio.to_thread(cluster.start, "n3")
+        await watcher.until(is_all_up)
+        kinds = {one.kind for one in watcher.observed if isinstance(one, NodeEvent)}
+        assert {"peer_unreachable", "member_suspected", "member_alive"} <= kinds
+        started = [one for one in watcher.view.events if one.kind == "node_started"]
+        assert {one.node for one in started} == set(cluster.nodes), "also from before"
+
+    watch(cluster, scenario)
+
+
+def test_events_have_nodes_asked_before_the_next_round(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Pace, "until_next_round_s", lambda *_: 3600.0)
+
+    async def scenario(watcher: Watcher) -> None:
+        await asyncio.to_thread(cluster.kill, "n2")
+        await watcher.until(lambda view: view.nodes["n2"].process is ProcessWord.DEAD)
+        await asyncio.to_thread(cluster.start, "n2")
+        await watcher.until(is_all_up)
+        monkeypatch.setattr(Pace, "is_quiet", lambda *_: True)
+        before = {name: watcher.answers_of(name) for name in cluster.nodes}
+        await asyncio.to_thread(lambda: cluster.set_quorum(r=1))
+        await watcher.until(
+            lambda _: all(watcher.answers_of(name) > before[name] for name in before)
+        )
+        await asyncio.to_thread(lambda: cluster.set_quorum(r=2))
+
+    watch(cluster, scenario)
+
+
+def test_events_are_seen_on_a_second_host_without_the_files_of_the_nodes(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    there = Cluster(name=cluster.name, home=tmp_path)
+    shutil.copytree(cluster.directory.keys, there.directory.keys)
+    there.directory.write_format()
+    there.directory.save(msgspec.structs.replace(cluster.config, made_at=""))
+
+    async def scenario(watcher: Watcher) -> None:
+        async with asyncio.timeout(DEADLINE_S):
+            # Nothing tells when a subscription has begun.
+            while not any(one.kind == "fault_set" for one in watcher.view.events):
+                await asyncio.to_thread(cluster.link, "n1>n2", delay_ms=1)
+                await asyncio.to_thread(cluster.heal)
+
+    watch(there, scenario)
+
+
+def test_hints_and_quorum_of_the_nodes_are_seen(cluster: Cluster) -> None:
+    client = cluster.client()
+
+    async def scenario(watcher: Watcher) -> None:
+        await asyncio.to_thread(cluster.kill, "n1")
+        await watcher.until(lambda view: conditions_of(view)["n1"] is Condition.DOWN)
+        for number in range(5):
+            await asyncio.to_thread(client.put, f"key{number}", b"v")
+        await watcher.until(lambda view: view.hints_total > 0)
+        assert {target for _, target in watcher.view.hints} == {"n1"}
+        await asyncio.to_thread(cluster.start, "n1")
+        await watcher.until(lambda view: is_all_up(view) and view.hints_total == 0)
+        await asyncio.to_thread(lambda: cluster.set_quorum(r=1))
+        await watcher.until(lambda view: view.quorum.r == 1)
+        await asyncio.to_thread(lambda: cluster.set_quorum(r=2))
+        await watcher.until(lambda view: view.quorum.r == 2)
+
+    watch(cluster, scenario)
+
+
+def test_nodes_that_still_run_another_version_are_told(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(version_skew, "THIS", version_skew.Release("99.0.0", "5"))
+
+    async def scenario(watcher: Watcher) -> None:
+        await watcher.until(lambda view: {one.version for one in view.nodes.values()} == {VERSION})
+        await asyncio.to_thread(cluster.pause, "n2")
+        await watcher.until(lambda view: conditions_of(view)["n2"] is Condition.PAUSED)
+        assert watcher.view.nodes["n2"].version == VERSION
+        before = watcher.answers_of("n1")
+        await watcher.until(lambda view: watcher.answers_of("n1") >= before + 2)
+        await asyncio.to_thread(cluster.resume, "n2")
+        await watcher.until(is_all_up)
+
+    watch(cluster, scenario)
+
+
+def test_a_cluster_that_does_not_exist_is_told(cluster: Cluster) -> None:
+    feed = LiveFeed(
+        "nosuch",
+        clock=wall_clock_ms,
+        look_up=lambda node: ProcessSeen(ProcessWord.DEAD),
+        home=cluster.home,
+    )
+    with pytest.raises(FeedError, match="nosuch"):
+        asyncio.run(feed.run(Watcher()))
+
+
+HEAD = b'{"at":5,"node":"n1","generation":2,"seq":7,"kind":"k"'
+
+
+@pytest.mark.parametrize(
+    ("line", "fields", "clock"),
+    [
+        (HEAD + b',"target":"n3"}', {"target": "n3"}, {}),
+        (HEAD + b',"clock":{"n1":7,"n2":3,"n3":"x","n4":-1}}', {}, {"n1": 7, "n2": 3}),
+        (HEAD + b',"clock":4}', {}, {}),
+        *((line, None, None) for line in (b"", b"[]", b'{"at": 1}', b"\xff")),
+        (HEAD.replace(b"2", b'"x"') + b"}", None, None),
+    ],
+)
+def test_an_event_has_its_fields_and_its_trace_clock_apart_and_other_bytes_are_none(
+    line: bytes, fields: dict[str, str] | None, clock: dict[str, int] | None
+) -> None:
+    told = None if fields is None else NodeEvent(5, "n1", 2, 7, "k", fields, clock or {})
+    assert read_event(line) == told

@@ -1,0 +1,111 @@
+"""Regenerate the README's screenshots: `python -m tests.dashboard.make_pictures`.
+
+`overview.svg` shows the dashboard on a real, healthy five-node cluster. `lab.svg` shows the lab
+with messages in flight. Both apps run headless, and the files go to `tests/dashboard/pictures`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import kvctl
+from kvctl.analysis.feeds.live import LiveFeed
+from kvctl.analysis.feeds.process_lookup import ProcessLookup
+from kvctl.analysis.model.state import ClusterView
+from kvctl.dashboard.app import KvctlApp, wall_clock_ms
+from kvctl.dashboard.export import without_outside_fonts
+from kvctl.dashboard.lookups import Lookups
+from kvctl.lab.steps.session import Run
+from kvctl.lab.tui.app import LabApp
+
+PICTURES = Path(__file__).parent / "pictures"
+SIZE = (120, 35)
+LAB_SIZE = (120, 30)
+PATIENCE_S = 20.0
+SETTLING_S = 12.0
+"""Long enough to fill the heartbeat plots."""
+LAB_STEPS = (
+    "put cart apples --via n1",
+    "deliver n1>n2 put cart",
+    "put cart bread --blind --via n3",
+    "get cart --via n2",
+)
+
+
+def prepare(cluster: kvctl.Cluster) -> None:
+    """Store some keys."""
+    with cluster.client() as client:
+        for number in range(300):
+            client.put(f"user:{number}", f"value {number}")
+
+
+def work(cluster: kvctl.Cluster) -> None:
+    """Send enough requests to fill the recent requests pane."""
+    with cluster.client() as client:
+        for number in range(5):
+            client.put(f"order:{number}", "paid")
+            client.get(f"user:{number}")
+            time.sleep(0.4)
+        client.put("cart:7", "apple")
+
+
+def save(app: KvctlApp, name: str) -> None:
+    """Write the app's current screen to `NAME.svg`."""
+    svg = without_outside_fonts(app.export_screenshot())
+    (PICTURES / f"{name}.svg").write_text(svg, encoding="utf-8")
+    print(f"{name}.svg")
+
+
+async def take_overview(app: KvctlApp, cluster: kvctl.Cluster) -> None:
+    """Open the dashboard and save its overview page."""
+    async with app.run_test(size=SIZE):
+        await wait_for(app, lambda view: len(view.nodes) == 5)
+        await asyncio.sleep(SETTLING_S)
+        await asyncio.to_thread(work, cluster)
+        await asyncio.sleep(2.0)
+        save(app, "overview")
+
+
+async def take_lab() -> None:
+    """Open the lab, run `LAB_STEPS` and save the screen."""
+    app = LabApp(Run())
+    async with app.run_test(size=LAB_SIZE) as pilot:
+        await app.load_rest()
+        for step in LAB_STEPS:
+            app.take_step(step)
+        await pilot.pause(1.0)
+        save(app, "lab")
+
+
+async def wait_for(app: KvctlApp, condition: Callable[[ClusterView], bool]) -> None:
+    """Wait until the app's view meets `condition`, or raise `TimeoutError`."""
+    async with asyncio.timeout(PATIENCE_S):
+        while not condition(app.view):
+            await asyncio.sleep(0.1)
+
+
+def main() -> None:
+    """Write both screenshots."""
+    PICTURES.mkdir(exist_ok=True)
+    os.environ["COLORTERM"] = "truecolor"
+    os.environ.pop("NO_COLOR", None)
+    asyncio.run(take_lab())
+    with kvctl.Cluster(nodes=5) as cluster:
+        prepare(cluster)
+        os.environ["KVCTL_HOME"] = str(cluster.home)
+        feed = LiveFeed(cluster.name, clock=wall_clock_ms, look_up=ProcessLookup(cluster.name))
+        app = KvctlApp(
+            feed,
+            clock=wall_clock_ms,
+            open_cluster=lambda: cluster,
+            open_lookups=lambda: Lookups(cluster),
+        )
+        asyncio.run(take_overview(app, cluster))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,70 @@
+"""What the pages of single nodes and keys read in tests: versions, trees, logs and events."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kvctl.analysis.merkle_diff import Child, KeySeen, Level, LevelSeen, TreePosition
+from kvctl.analysis.model.observation import KeyConflict, Observation, VersionSeen
+from kvctl.dashboard.lookups import LogLine
+from tests.dashboard.dashboard_pilot import FakeReader
+from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, event
+
+CART = KeyConflict(
+    "cart:7",
+    (("n1", 4), ("n2", 2), ("n4", 1)),
+    (VersionSeen(("n1", 4), "apple\nbread\n"), VersionSeen(("n2", 2), "apple\nmilk\n")),
+)
+GONE = KeyConflict(
+    "user:1",
+    (("n3", 2), ("n5", 1)),
+    (VersionSeen(("n3", 2), None), VersionSeen(("n5", 1), "Ada")),
+)
+STORED = {("n1", 4): b"apple\nbread\n", ("n2", 2): b"apple\nmilk\n"}
+"""The versions of the cart."""
+
+
+def compared(state: str, **more: Any) -> dict[str, Any]:
+    """A comparison of n1 and n2, as n1 tells it."""
+    return {"a": "n1", "b": "n2", "state": state, "finished": state != "comparing", **more}
+
+
+def tree(*conflicts: KeyConflict) -> FakeReader:
+    """n1 and n2 differ in one key of leaf 17 of partition 3."""
+    pair = ("n1", "n2")
+    ways = ((Level.ROOT, 0, 1, 0), (Level.GROUPS, 0, 2, 0), (Level.PARTITIONS, 0, 20, 3))
+    reader = FakeReader(*conflicts)
+    for level, parent, count, differs in (*ways, (Level.LEAVES, 3, 64, 17)):
+        place = TreePosition(pair, level, parent)
+        hashes = (("a" * 32, "b" * 32 if n == differs else "a" * 32) for n in range(count))
+        first = parent * 64
+        children = tuple(Child(first + n, both) for n, both in enumerate(hashes))
+        reader.levels[place] = LevelSeen(place, children)
+    keys = TreePosition(pair, Level.KEYS, 3 * 64 + 17)
+    seen = KeySeen("user:1", ("1", None), ("n1:2 n2:1", None))
+    same = KeySeen("user:9", ("2", "2"), ("n4:1", "n4:1"))
+    reader.levels[keys] = LevelSeen(keys, keys=(seen, same))
+    return reader
+
+
+def log_lines() -> list[LogLine]:
+    """Of two nodes, one line of each severity."""
+    at = "2026-01-01T10:00:0{}.000Z"
+    return [
+        LogLine("n1", 1, at.format(1), at.format(1) + " INFO node.main: n1 serves"),
+        LogLine("n2", 1, at.format(2), at.format(2) + " WARNING node.x: the disk is slow"),
+        LogLine("n2", 2, at.format(2), "  and more about it"),
+        LogLine("n1", 2, at.format(3), at.format(3) + " ERROR node.y: \x1b[2J it broke"),
+    ]
+
+
+def events() -> list[Observation]:
+    """A node starts, another hears of it, and then this and that."""
+    heard = {"member": "n3", "generation": 1}
+    return [
+        event("n3", 1, "node_started", at_ms=BEGAN_MS + 100),
+        event("n1", 1, "member_alive", at_ms=BEGAN_MS + 300, after={"n3": 1}, **heard),
+        event("n2", 1, "hint_stored", at_ms=BEGAN_MS + 900, target="n5", count=1, queued=4),
+        event("n2", 2, "sibling_created", at_ms=BEGAN_MS + 950, key="cart:7"),
+        event("n4", 1, "member_down", at_ms=BEGAN_MS + 999, member="n1", observers=["n4", "n5"]),
+    ]

@@ -1,0 +1,167 @@
+"""The page of conflicts: siblings side by side, and settling on one value."""
+
+from __future__ import annotations
+
+import re
+
+from msgspec.structs import replace
+
+from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, VersionSeen
+from kvctl.dashboard.actions import resolve
+from kvctl.dashboard.pages.conflicts import RETRY_AFTER_MS
+from kvctl_node.errors import UnavailableError
+from tests.dashboard.dashboard_pilot import (
+    NOW_MS,
+    Dashboard,
+    FakeCluster,
+    FakeReader,
+    busy_cluster,
+    run_dashboard,
+)
+from tests.dashboard.pages.readers import CART, GONE, STORED
+from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, answered
+
+MILK = ("put", "cart:7", b"apple\nmilk\n")
+
+
+def written(conflict: KeyConflict, *at_ms: int) -> KeyConflict:
+    versions = [
+        replace(one, written_ms=at) for one, at in zip(conflict.versions, at_ms, strict=True)
+    ]
+    return replace(conflict, versions=tuple(versions))
+
+
+def test_a_key_is_settled_after_a_preview_unless_it_has_changed_and_no_edit_is_lost() -> None:
+    reader = FakeReader(CART, GONE)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.cluster.stored = dict(STORED)
+        await dashboard.press("3")
+        await dashboard.look_up()
+        await dashboard.press("t")
+        assert "keep  n1:4" in dashboard.text and "drop  n2:2" in dashboard.text
+        await dashboard.play(("escape", None, "canceled"))
+        await dashboard.press("m")
+        assert re.search(r"Merged value:.*\n.*   apple.*\n.*   bread", dashboard.text)
+        joined = ("put", "cart:7", b"apple\nbread\nmilk\n")
+        again = [("put", "cart:7", value) for value in STORED.values()]
+        await dashboard.play(
+            ("enter", joined, "resolved cart:7 (acknowledged by n1, n2)"),
+            ("right t enter", MILK, "kvctl resolve cart:7 --pick n2:2"),
+            ("U", again, "restored 2 siblings of cart:7"),
+        )
+
+        await dashboard.press("e")
+        assert "bread" in dashboard.text and "milk" in dashboard.text
+        await dashboard.play(("escape", None, "cart:7 is unchanged"))
+        dashboard.cluster.stored = {**STORED, ("n5", 1): b"a third one"}
+        changed = "has changed since"
+        await dashboard.play(("t enter", None, changed), ("e q ctrl+s", None, changed))
+        await dashboard.press("e")
+        assert "qapple" in dashboard.text, "what was written by hand is not lost"
+        dashboard.cluster.stored = dict(STORED)
+        edited = ("put", "cart:7", b"qapple\nbread\nmilk\n")
+        await dashboard.play(("escape e ctrl+s", edited, "resolved cart:7"))
+        dashboard.cluster.stored = {("n3", 2): None, ("n5", 1): b"Ada"}
+        await dashboard.play(("down t enter", ("put", "user:1", None), "resolved user:1"))
+
+        reader.asked.clear()
+        for conflicts, asked in ((0, 1), (0, 1), (1, 2)):
+            await dashboard.tell(answered("n1", BEGAN_MS + 4000 + conflicts, conflicts=conflicts))
+            await dashboard.look_up()
+            assert len(reader.asked) == asked, "it looks again when the nodes count others"
+
+    run_dashboard(scenario, *busy_cluster(), reader=reader)
+
+
+def test_what_the_list_shows_decides_what_can_be_settled() -> None:
+    known = (written(CART, NOW_MS - 2000, NOW_MS - 1000), written(GONE, NOW_MS - 1, NOW_MS - 2))
+    versions = (VersionSeen(("n1", 1), "/w==", "base64"), VersionSeen(("n2", 1), "text"))
+    binary = KeyConflict("blob", (("n1", 1), ("n2", 1)), versions)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        at_ms = iter(range(NOW_MS, NOW_MS + 9))
+
+        async def show(*keys: KeyConflict) -> None:
+            await dashboard.tell(ConflictsSeen(next(at_ms), keys))
+
+        dashboard.cluster.stored = dict(STORED)
+        await dashboard.press("3")
+        await show(*known)
+        assert "via n1, 2.0s ago, 12B" in dashboard.text
+        await dashboard.press("V", "t")
+        assert r"cart:7  keep  n2:2  apple\nmilk\n" in dashboard.text
+        assert "user:1  keep  n3:2  (deleted)" in dashboard.text
+        await dashboard.play(("enter", MILK, "resolved 1 of 2 keys; skipped 1 that changed"))
+        await dashboard.press("escape")
+
+        await show(written(CART, NOW_MS - 2000, 0), GONE)
+        rows = [line.split() for line in dashboard.text.splitlines() if "apple" in line]
+        assert rows[0][1:4] == ["cart:7", "2", "-"], "n2:2 may be newer"
+        await dashboard.play(("v t", None, "skipped 1 key"))
+        await dashboard.press("escape", "t")
+        assert "keep " in dashboard.text, "escape took the mark away"
+        await dashboard.press("escape")
+
+        await show(binary)
+        dashboard.cluster.stored = {("n1", 1): b"\xff", ("n2", 1): b"text"}
+        await dashboard.play(
+            ("m", None, "binary values cannot be merged"),
+            ("e", None, "too long to edit"),
+            ("t enter", ("put", "blob", b"\xff"), "resolved blob"),
+        )
+
+        await show(*(replace(CART, key=f"k{number:02}") for number in range(99)))
+        await dashboard.press("slash", *"k77", "enter")
+        assert "  k77 " in dashboard.text and "  k00 " not in dashboard.text
+        await dashboard.press("escape")
+        await dashboard.until(lambda: "  k76 " in dashboard.text)
+        assert "  k77 " in dashboard.text, "the selected key stays in sight"
+        await show()
+        assert "no keys have siblings" in dashboard.text
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+def test_many_keys_that_were_settled_at_once_have_their_versions_again_at_once() -> None:
+    cluster = FakeCluster()
+    cluster.stored = dict(STORED)
+    parts = {key: resolve.settle(CART, "milk") for key in "ab"}
+    done = resolve.settle_each(parts).perform(cluster)
+    assert done.undo is not None
+    assert done.undo.perform(cluster).sentence == "restored the siblings of 2 of 2 keys"
+    assert [key for _, key, _ in cluster.calls] == [CART.key] * 6, "two settled, two versions each"
+
+
+def test_failed_and_partial_scans_are_shown_on_this_page_only_until_they_recover() -> None:
+    class FaultyReader(FakeReader):
+        fails, gaps = True, "no read quorum for 3 of 8 ranges"
+
+        def conflicts(self) -> ConflictsSeen:
+            if self.fails:
+                raise UnavailableError("n3 timed out")
+            return replace(super().conflicts(), gaps=self.gaps)
+
+    reader = FaultyReader(CART)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        async def retry() -> None:
+            await dashboard.tell(answered("n1", dashboard.app.view.at_ms + RETRY_AFTER_MS))
+            await dashboard.look_up()
+
+        await dashboard.press("3")
+        await retry()
+        assert "n3 timed out" in dashboard.text and "scanning for keys" not in dashboard.text
+        await dashboard.press("1")
+        assert "n3 timed out" not in dashboard.text
+        await dashboard.press("3")
+
+        reader.fails = False
+        await retry()
+        assert reader.gaps in dashboard.text and "cart:7" in dashboard.text
+        assert "n3 timed out" not in dashboard.text
+        reader.gaps = ""
+        await retry()
+        assert "no read quorum for" not in dashboard.text and "cart:7" in dashboard.text
+
+    run_dashboard(scenario, *busy_cluster(), reader=reader)

@@ -1,0 +1,205 @@
+"""The timeline, the logs, exports, and the bar of a replay."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import pytest
+from textual.events import MouseScrollDown, MouseScrollUp
+
+from kvctl.analysis.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHead
+from kvctl.analysis.feeds.replay import Recording, ReplayFeed
+from kvctl.dashboard.lookups import LogLine
+from kvctl.dashboard.widgets.replay_control import ReplayBar
+from kvctl.dashboard.widgets.sorted_table import TailTable
+from kvctl_node.protocol.events import NodeEvent
+from tests.dashboard.dashboard_pilot import (
+    NOW_MS,
+    Dashboard,
+    FakeReader,
+    busy_cluster,
+    run_dashboard,
+)
+from tests.dashboard.pages.readers import events, log_lines
+from tests.unit.analysis.model.scripted_cluster import (
+    BEGAN_MS,
+    all_up,
+    answered,
+    cut_fault,
+    event,
+    silent,
+)
+
+
+def event_rows(dashboard: Dashboard) -> list[str]:
+    return [line for line in dashboard.rows if line[2:3] == ":" and "│" in line]
+
+
+def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> None:
+    found = {
+        "cart:7": "n2 has siblings for cart:7",
+        "member_down": "n4 marked n1 down",
+        "marked n1 down": "n4 marked n1 down",
+    }
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("6", "up", "up", "up")
+        assert "CLOCK n1:1 n3:1" in dashboard.text
+        assert "AFTER n3 node_started (event 1)" in dashboard.text
+        await dashboard.tell(event("n5", 1, "node_started", at_ms=BEGAN_MS + 1200))
+        assert "n1 member_alive" in dashboard.text and "paused (End" in dashboard.text
+        await dashboard.press("end")
+        assert "n5 node_started" in dashboard.text and "paused (End" not in dashboard.text
+        await dashboard.tell(event("n5", 2, "member_left", at_ms=BEGAN_MS + 1300))
+        assert "n5 member_left" in dashboard.text
+
+        await dashboard.tell(event("n5", 3, "merkle_built", at_ms=BEGAN_MS + 1400, keys=7))
+        assert "Merkle" not in dashboard.text, "routine events are left out"
+        await dashboard.press("f")
+        assert "built its Merkle tree (7 keys)" in dashboard.text
+        for text, words in found.items():
+            await dashboard.press("slash")
+            await dashboard.type(text)
+            [row] = event_rows(dashboard)
+            assert words in row
+
+    run_dashboard(scenario, *busy_cluster(), *events())
+
+
+@pytest.mark.parametrize("page", ["6", "7"])
+def test_the_newest_row_is_in_sight_unless_somebody_reads_back(page: str) -> None:
+    def events(first: int, last: int) -> list[NodeEvent]:
+        at = range(first, last)
+        return [event("n1", one, "was_stalled", at_ms=NOW_MS + one, stalled_ms=one) for one in at]
+
+    def lines(first: int, last: int) -> list[LogLine]:
+        at = "2026-01-01T10:00:01.000Z"
+        return [LogLine("n1", one, at, f"{at} {one} ms") for one in range(first, last)]
+
+    reader = FakeReader()
+    reader.lines = lines(1, 60)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        async def tell(first: int, last: int) -> None:
+            reader.lines = lines(first, last)
+            await dashboard.tell(*events(first, last))
+            await dashboard.look_up()
+            await dashboard.settle()
+
+        # What is painted before the page has its place is not painted again.
+        await dashboard.press(page)
+        await dashboard.look_up()
+        table = dashboard.app.page.query_one(TailTable)
+        assert table.scroll_y == table.max_scroll_y > 0
+        await dashboard.pilot.resize_terminal(100, 16)
+        await dashboard.settle()
+        assert table.scroll_y == table.max_scroll_y
+        await dashboard.pilot._post_mouse_events([MouseScrollUp], table, times=3)
+        await dashboard.settle()
+        read = table.scroll_y
+        await tell(60, 70)
+        assert table.scroll_y == read < table.max_scroll_y
+        await dashboard.pilot._post_mouse_events([MouseScrollDown], table, times=30)
+        await dashboard.settle()
+        await tell(70, 80)
+        assert table.scroll_y == table.max_scroll_y, "at the end it follows again"
+
+    run_dashboard(scenario, *all_up(), *events(1, 60), size=(80, 24), reader=reader)
+
+
+def test_pictures_and_timelines_are_written_to_new_files_that_load_nothing_from_outside(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    gone = tmp_path / "gone"
+    monkeypatch.chdir(tmp_path)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("6", "E")
+        assert "exported 5 events" in dashboard.notice
+        await dashboard.play(("E", None, "-2.txt"), ("s", None, "kvctl-timeline.svg"))
+        gone.mkdir()
+        monkeypatch.chdir(gone)
+        gone.rmdir()
+        await dashboard.play(("s", None, "cannot write"))
+
+    run_dashboard(scenario, *busy_cluster(), *events())
+    written = {path.name: path.read_text() for path in tmp_path.iterdir()}
+    stem = "kvctl-timeline-demo"
+    ends = ("shiviz.log", "svg", "txt")
+    names = {f"{stem}{number}.{end}" for end in ends for number in ("", "-2")}
+    assert written.keys() == {*names, "kvctl-timeline.svg"}
+    assert "member_down" in written[f"{stem}.txt"]
+    assert 'class="cause"' in written[f"{stem}.svg"], "n1 knew that n3 had started"
+    assert 'n1 {"n1":1,"n3":1}\nmember_alive' in written[f"{stem}.shiviz.log"]
+    picture = written["kvctl-timeline.svg"]
+    assert picture.startswith("<svg") and "url(http" not in picture and "font-face" not in picture
+    assert (tmp_path / f"{stem}.svg").stat().st_mode & 0o777 == 0o600
+
+
+def test_logs_are_chosen_by_node_and_severity_and_searched() -> None:
+    texts = ("n1 serves", "the disk is slow", "and more about it", "it broke")
+    reader = FakeReader()
+    reader.lines = log_lines()
+    steps = (
+        ("right", "03"),
+        ("right", "12"),
+        ("v", "12"),
+        ("left left", "123"),  # of all nodes, from warnings on
+        ("v", "3"),
+        ("v", "0123"),
+    )
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("7")
+        await dashboard.look_up()
+        for keys, shown in steps:
+            await dashboard.press(*keys.split())
+            found = [str(at) for at, text in enumerate(texts) if text in dashboard.text]
+            assert "".join(found) == shown, keys
+        await dashboard.press("slash")
+        await dashboard.type("broke")
+        assert "it broke" in dashboard.text and "the disk is slow" not in dashboard.text
+        await dashboard.press("left")
+        assert "no matches for 'broke'" in dashboard.text
+
+    run_dashboard(scenario, *busy_cluster(), reader=reader)
+
+
+def test_logs_have_the_time_zone_of_the_timeline(monkeypatch: pytest.MonkeyPatch) -> None:
+    reader = FakeReader()
+    reader.lines = log_lines()
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("7")
+        await dashboard.look_up()
+        assert "15:30:01.000 n1" in dashboard.text
+
+    with monkeypatch.context() as patch:
+        patch.setenv("TZ", "IST-5:30")
+        time.tzset()
+        run_dashboard(scenario, *all_up(), reader=reader)
+    time.tzset()
+
+
+def test_the_bar_of_a_replay_marks_what_happened_and_a_click_jumps_there() -> None:
+    cut = cut_fault(("n1", "n2"))
+    told = [
+        *all_up(),
+        silent("n2", BEGAN_MS + 15_000),
+        answered("n2", BEGAN_MS + 30_000),
+        answered("n1", BEGAN_MS + 45_000, faults=[cut]),
+        answered("n1", BEGAN_MS + 46_000, faults=[cut], conflicts=1),
+        event("n1", 9, "node_started", at_ms=BEGAN_MS + 60_000),
+    ]
+    head = RecordingHead(FORMAT_NAME, FORMAT_VERSION, "demo", BEGAN_MS)
+    feed = ReplayFeed(Recording(head, told), clock=lambda: 0)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        bar = dashboard.app.query_one(ReplayBar)
+        marks = {at: sign for at, sign in enumerate(bar.plain) if sign != "─"}
+        assert marks == {15: "○", 30: "●", 45: "╳", 46: "!"}
+        await dashboard.pilot.click(ReplayBar, offset=(15, 0))
+        await dashboard.until(lambda: "REPLAY 0:15/1:00" in dashboard.header)
+
+    run_dashboard(scenario, feed=feed, size=(61, 20))

@@ -1,0 +1,218 @@
+"""Whatever keys, values, names and logs hold, the screen shows it and does nothing else with it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from rich.text import Text
+from textual.widgets import Input
+from wcwidth import wcswidth
+
+from kvctl.analysis.merkle_diff import KeySeen, Level, LevelSeen, TreePosition
+from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, Observation, VersionSeen
+from kvctl.dashboard.dialogs.common import ConfirmDialog
+from kvctl.dashboard.dialogs.edit import EditDialog
+from kvctl.dashboard.lookups import LogLine
+from kvctl.dashboard.pages import PAGES
+from kvctl.dashboard.pages.merkle import MerklePage
+from kvctl.dashboard.pages.overview import OverviewPage
+from kvctl.dashboard.widgets.glyphs import LINE, SEPARATOR
+from kvctl.dashboard.widgets.prompt import in_signs
+from kvctl.dashboard.widgets.sibling_panes import brief, sibling_lines
+from kvctl.dashboard.widgets.status_bar import COMMAND_IS_LONG, notice_lines
+from kvctl.dashboard.widgets.wrapped_text import steady_text
+from kvctl.text.width import cut, steady
+from kvctl_node.errors import UnavailableError
+from tests.dashboard.dashboard_pilot import (
+    NOW_MS,
+    Dashboard,
+    FakeReader,
+    busy_cluster,
+    run_dashboard,
+)
+from tests.dashboard.pages.hostile_text import KEYS, flaws
+from tests.unit.analysis.model.scripted_cluster import event, put_seen
+
+SIZES = [(80, 24), (120, 35)]
+CLOCK = (("n1", 1), ("n2", 1))
+LEAF = TreePosition(("n1", "n2"), Level.KEYS, 0)
+texts = st.lists(st.one_of(st.text(max_size=6), st.sampled_from(KEYS)), max_size=4).map("".join)
+
+
+def conflict(key: str, *values: str | None) -> KeyConflict:
+    versions = tuple(
+        VersionSeen((f"n{place}", 1), value) for place, value in enumerate(values, start=1)
+    )
+    return KeyConflict(key, CLOCK, versions)
+
+
+def evil_cluster() -> list[Observation]:
+    told = busy_cluster()
+    for place, key in enumerate(KEYS):
+        told.append(put_seen(key, NOW_MS - 100 + place))
+        told.append(event("n1", 200 + place, "sibling_created", key=key, also=[key]))
+    return told
+
+
+def evil_reader() -> FakeReader:
+    reader = FakeReader(*(conflict(key, f"{key}\n{key}", key) for key in KEYS))
+    reader.lines = [LogLine("n1", place, "", f"INFO {key}") for place, key in enumerate(KEYS)]
+    seen = tuple(KeySeen(key, ("a", "b"), ("n1:1", None)) for key in KEYS)
+    reader.levels = {LEAF: LevelSeen(LEAF, keys=seen)}
+    return reader
+
+
+@pytest.mark.parametrize("size", SIZES, ids=str)
+def test_every_page_shows_evil_text_by_its_codes(size: tuple[int, int]) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        for key, name in PAGES.items():
+            await dashboard.press(key)
+            await dashboard.look_up()
+            assert flaws(dashboard.lines, size[0]) == [], name
+        await dashboard.press("5")
+        dashboard.app.query_one(MerklePage)._go(LEAF)
+        await dashboard.look_up()
+        assert r"line1\nline2" in dashboard.text
+        assert flaws(dashboard.lines, size[0]) == []
+        await dashboard.press("3")
+        for key in KEYS:
+            assert cut(steady(key), 20, "") in dashboard.text
+            await dashboard.press("down")
+            assert flaws(dashboard.lines, size[0]) == []
+
+    run_dashboard(scenario, *evil_cluster(), size=size, reader=evil_reader())
+
+
+def walk(dashboard: Dashboard, key: str) -> None:
+    """Show the way of a key."""
+    dashboard.app.action_show_page(OverviewPage.NAME)
+    dashboard.app.query_one(OverviewPage).walk(key)
+
+
+def test_walks_dialogs_and_notices_show_evil_text_by_its_codes() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        async def shows_it() -> None:
+            await dashboard.settle()
+            assert flaws(dashboard.lines, 80) == []
+
+        app, cluster = dashboard.app, dashboard.cluster
+        for number, key in enumerate(KEYS[:6]):  # one of each kind
+            walk(dashboard, key)
+            await shows_it()
+            app.filters[app.page.NAME] = key
+            await shows_it()
+            app.filters[app.page.NAME] = ""
+            app.notify_line(key, "", key, ("put", key, key))
+            await shows_it()
+            app.action_walk()
+            app.query_one("#prompt-input", Input).value = key
+            await shows_it()
+            await dashboard.press("escape", "3")
+            values = (key, f"{key}\r\n{key}")
+            await dashboard.tell(ConflictsSeen(NOW_MS + number, (conflict(key, *values),)))
+            await dashboard.press("e")
+            assert isinstance(app.screen, EditDialog)
+            await shows_it()
+            await dashboard.press("escape")
+            cluster.error = UnavailableError(f"{key} is gone.", f"try {key}.")
+            cluster.stored = {("n1", 1): b"", ("n2", 1): b""}
+            await dashboard.press("t")
+            assert isinstance(app.screen, ConfirmDialog)
+            await shows_it()
+            await dashboard.press("enter")
+            await dashboard.until(lambda: "try " in dashboard.notice)
+            await shows_it()
+
+    run_dashboard(scenario, *busy_cluster(), size=(80, 24))
+
+
+def test_what_is_exported_is_free_of_control_characters_and_stays_in_its_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    inside = tmp_path / "inside"
+    inside.mkdir()
+    monkeypatch.chdir(inside)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        view = msgspec.structs.replace(dashboard.app.view, cluster="x/../../outside")
+        dashboard.app.replace(view)
+        await dashboard.press("6", "E", "s")
+
+    run_dashboard(scenario, *evil_cluster())
+    assert [path.name for path in tmp_path.iterdir()] == ["inside"]
+    written = sorted(inside.iterdir())
+    assert len(written) == 4
+    for path in written:
+        lines = path.read_text(encoding="utf-8").split("\n")
+        assert [line for line in lines if not line.replace("\xa0", " ").isprintable()] == []
+
+
+# ------------------------------------------------------------------ cut by cells
+
+
+def test_a_value_that_has_no_room_says_how_large_it_is() -> None:
+    long = conflict("long", "0" * 4000, "short")
+    assert "more lines (3.9K total)" in sibling_lines(long, 0, 80, 12)[-1].plain
+    assert brief(long.versions[0]) == f"{'0' * 23}…3.9K"
+
+
+@given(texts, st.lists(texts, min_size=2, max_size=3), st.integers(26, 130))
+def test_every_line_of_siblings_is_as_wide_as_the_screen_and_no_character_is_missing(
+    key: str, values: list[str], width: int
+) -> None:
+    head, *rows = sibling_lines(conflict(key or "k", *values), 0, width, 10_000)
+    assert steady_text(head) == head
+    for row in rows:
+        assert steady(row.plain) == row.plain
+        assert wcswidth(row.plain) <= width
+    fitting = len(rows[0].plain.split(SEPARATOR))
+    column = (width - fitting + 1) // fitting
+    rule = next(y for y, row in enumerate(rows) if row.plain.startswith(LINE * column))
+    shown = "".join(_first_cells(row.plain, column) for row in rows[rule + 1 :])
+    whole = "".join(steady(line) for line in values[0].split("\n"))
+    assert shown.replace(" ", "") == whole.replace(" ", "")
+
+
+def _first_cells(text: str, cells: int) -> str:
+    """The characters of a row that stand in its first so many cells."""
+    end = next((at for at in range(len(text) + 1) if wcswidth(text[:at]) > cells), len(text) + 1)
+    return text[: end - 1]
+
+
+# ------------------------------------------------------------------ notices
+
+
+@given(texts, texts, texts, st.integers(20, 120))
+def test_a_notice_fits_and_holds_its_command_whole_or_not_at_all(
+    sentence: str, hint: str, word: str, width: int
+) -> None:
+    command = f"kvctl get {steady(word)}"
+    told = notice_lines(sentence, "", hint, command, width=width)
+    lines = [steady(line.plain) for line in told]
+    named = [line for line in lines if f"[{command}]" in line or COMMAND_IS_LONG in line]
+    assert flaws(named, max(width, wcswidth(COMMAND_IS_LONG))) == []
+    assert named
+
+
+@given(texts, st.lists(st.tuples(st.integers(0, 12), st.integers(0, 12)), max_size=3))
+def test_styles_stay_where_they_were(text: str, places: list[tuple[int, int]]) -> None:
+    line = Text(text)
+    text = line.plain  # rich leaves out some control characters by itself
+    for start, end in places:
+        line.stylize("bold", start, end)
+    shown = steady_text(line)
+    for before, after in zip(line.spans, shown.spans, strict=True):
+        assert steady(text)[after.start : after.end].endswith(
+            steady(text)[len(steady(text[: before.start])) : len(steady(text[: before.end]))]
+        )
+
+
+@given(texts)
+def test_what_is_typed_is_shown_at_a_certain_width_character_by_character(text: str) -> None:
+    shown = in_signs(text)
+    assert len(shown) == len(text)
+    assert steady(f"locate key: {shown}") == f"locate key: {shown}"

@@ -1,0 +1,153 @@
+"""The lab on a screen: keys are steps, and all pages show the run."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+import pytest
+from textual.events import Key
+
+from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.lab.steps.session import Run
+from kvctl.lab.tui.app import LabApp
+from kvctl.lab.tui.page import MESSAGES_SHOWN
+from tests.dashboard.dashboard_pilot import Dashboard, run_app
+
+
+def in_lab(
+    scenario: Callable[[Dashboard, Run], Awaitable[None]], size: tuple[int, int] = (120, 40)
+) -> None:
+    """Open a lab and play a scenario in it."""
+    run = Run()
+    run_app(lambda lab: scenario(lab, run), LabApp(run, paints_per_s=0), size)
+
+
+def step_lines(lab: Dashboard) -> list[str]:
+    return lab.app.query_one("#lab-told", WrappedText).plain.splitlines()
+
+
+def test_keys_are_steps_on_every_page_and_can_be_taken_back() -> None:
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        await lab.press("d")
+        assert "no messages in flight" in lab.notice
+        await lab.press("colon")
+        await lab.type("restart n9")
+        assert "unknown node 'n9'" in lab.notice
+        await lab.press("p")
+        await lab.type("cart apples")
+        assert step_lines(lab) == [
+            "> put cart apples",
+            "  n3 stored cart = apples",
+            "  n3 sent the write for cart to n1 and n2",
+        ]
+        await lab.press("d")
+        steps = ["put cart apples", "deliver n3>n1 put cart"]
+        assert run.lines == steps
+        assert "n1 sent n3 an acknowledgment for cart" in lab.text
+        assert "n3>n2   put" in lab.text
+        await lab.press("left")
+        assert run.lines == steps[:1]
+        assert "right arrow to run the next step:" in lab.text
+        await lab.press("right")
+        assert run.lines == steps
+
+        await lab.press("1", "down", "K")
+        assert run.lines == [*steps, "kill n2"]
+        assert "n2 crashed with its disk intact (3 more events on page 9)" in lab.notice
+        await lab.press("U")
+        assert run.lines == steps
+        for line in ("put cart milk --blind", "put cart bread --blind", "settle"):
+            lab.app.run_command(line)
+        await lab.press("3")
+        await lab.look_up()
+        assert "bread" in lab.text and "conflicts 1" in lab.header
+
+    in_lab(scenario)
+
+
+def test_keys_of_the_other_pages_take_a_step_or_lead_to_one() -> None:
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        for line in ("put a 1 --blind --via n1", "put a 2 --blind --via n2", "settle"):
+            lab.app.run_command(line)
+        await lab.press("3")
+        await lab.look_up()
+        await lab.press("t")
+        assert "resolves siblings with a write" in lab.notice
+        await lab.press("5", "R")
+        await lab.type("n2")
+        await lab.press("1", "c", "enter", "A")
+        lab.app.act("link", "n1>n2", "--drop")
+        await lab.press("enter", "S")
+        steps = ["repair n1 n2", "set r=2 w=2 mode=sloppy", "add", "link n1>n2", "stop n1"]
+        assert run.lines[3:] == steps
+        assert "n4" in run.cluster.running(), "the first name that is free"
+
+    in_lab(scenario)
+
+
+def test_a_key_that_is_held_repeats_the_run_once_for_all_steps_back(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(Run, "prepare", lambda *_, **__: False)
+
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        for number in range(30):
+            run.take(f"put cart v{number}")
+        begun: list[Run] = []
+        begin = Run._begin
+        monkeypatch.setattr(Run, "_begin", lambda one: begun.append(one) or begin(one))
+        for _ in range(20):
+            lab.app.post_message(Key("left", None))
+        await lab.settle()
+        assert (len(run.taken), len(begun)) == (10, 1)
+        assert "n3 stored cart = v9" in lab.text
+
+    in_lab(scenario)
+
+
+def test_the_first_step_back_after_opening_repeats_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    run = Run(None, ["put cart apples", "time 1s", "settle"])
+    LabApp(run)
+    repeated: list[str] = []
+    monkeypatch.setattr("kvctl.lab.steps.session._apply", lambda _, line: repeated.append(line))
+    run.back()
+    assert (run.cluster.steps, repeated) == (2, [])
+
+
+def test_of_many_messages_the_first_are_shown_and_the_filter_finds_the_others() -> None:
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        for number in range(MESSAGES_SHOWN):
+            run.take(f"put key{number} v --via n1")
+        lab.app.run_command("put last v --via n1")
+        await lab.press("end", "d")
+        assert f"{2 * MESSAGES_SHOWN + 2} total" in " ".join(lab.text.split())
+        assert "no message selected" in lab.notice
+        await lab.press("slash")
+        await lab.type("last")
+        await lab.press("home", "d")
+        assert run.lines[-1] == "deliver n1>n2 put last"
+
+    in_lab(scenario)
+
+
+def test_the_events_of_a_long_step_can_be_scrolled_until_the_next_step() -> None:
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        lab.app.run_command("add n4")
+        await lab.settle()
+        assert "> add n4" not in lab.text
+        await lab.press("shift+up", "shift+up", "shift+up")
+        assert "> add n4" in lab.text
+        lab.app.run_command("where cart")
+        await lab.settle()
+        assert "primary replicas for cart" in lab.text
+
+    in_lab(scenario, (80, 24))
+
+
+def test_a_small_screen_shows_the_messages_and_the_steps() -> None:
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        lab.app.run_command("put cart apples --via n1")
+        await lab.settle()
+        assert "n1>n2   put" in lab.text and "n1 stored cart = apples" in lab.text
+
+    in_lab(scenario, (80, 24))

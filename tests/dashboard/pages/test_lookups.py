@@ -1,0 +1,49 @@
+"""What single pages read in the files of the nodes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from kvctl.analysis.feeds.live import new_events
+from kvctl.cluster.monitoring.logs import NodeFiles
+from kvctl.dashboard.lookups import LogLine, Lookups
+from kvctl.paths import ClusterDirectory
+from kvctl_node.config.node_directory import EVENT_FILE, LOG_FILE
+from tests.cli.stopped_cluster import make_cluster
+
+AT = "2026-12-24T16:46:10.181Z"
+
+
+@pytest.fixture
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirectory:
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+    directory = make_cluster()
+    for name in directory.load().names:
+        directory.node(name).mkdir(parents=True)
+    return directory
+
+
+def test_a_line_of_a_log_has_the_time_of_the_one_before_also_over_two_looks(
+    directory: ClusterDirectory,
+) -> None:
+    cluster: Any = SimpleNamespace(directory=directory)
+    lookups = Lookups(cluster)
+    with (directory.node("n2") / LOG_FILE).open("w") as log:
+        log.write(f"{AT} ERROR it broke\n")
+        log.flush()
+        assert lookups.new_log_lines() == [LogLine("n2", 1, AT, f"{AT} ERROR it broke")]
+        log.write("Traceback\n")
+    assert lookups.new_log_lines() == [LogLine("n2", 2, AT, "Traceback")]
+
+
+def test_new_events_are_told_by_time_and_without_single_writes(directory: ClusterDirectory) -> None:
+    for node, at, kind in (("n2", 3, "fault_set"), ("n1", 1, "key_written"), ("n3", 2, "mended")):
+        line = f'{{"at":{at},"node":"{node}","generation":1,"seq":1,"kind":"{kind}"}}\n'
+        (directory.node(node) / EVENT_FILE).write_text(line)
+    files = NodeFiles(directory, EVENT_FILE)
+    assert [event.kind for event in new_events(files)] == ["mended", "fault_set"]
+    assert new_events(files) == []

@@ -1,0 +1,71 @@
+"""Thirty nodes, and screens on which there is little room."""
+
+from __future__ import annotations
+
+import re
+
+from kvctl.analysis.model.observation import Observation
+from kvctl.dashboard.widgets.fixed_table import FixedTable
+from kvctl.dashboard.widgets.ring_pane import RingPane
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
+from tests.unit.analysis.model.scripted_cluster import answered, beliefs, cluster_seen, event
+
+THIRTY = tuple(f"n{number}" for number in range(1, 31))
+
+
+def cluster_of(names: tuple[str, ...]) -> list[Observation]:
+    row = beliefs(names, n7="down")
+    told = (answered(name, NOW_MS - 500, members=row) for name in names)
+    return [cluster_seen(names), *told, event("n2", 1, "member_down", at_ms=NOW_MS, member="n7")]
+
+
+def test_thirty_nodes_have_room_on_every_screen() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        heads = "1 2 3 4 5 6 7 8 9 a b c d e f g h i j k l m n o p q r s t u"
+        assert f"OBSERVER {heads}" in dashboard.text
+        matrix = dashboard.app.query_one("#gossip", FixedTable)
+        assert matrix.rows[1].cells[7].text == "○"
+        await dashboard.press("tab", "end")
+        assert any("│n30 " in line for line in dashboard.lines), "the last row can be reached"
+        await dashboard.press("6")
+        assert heads in dashboard.lines[2]
+        await dashboard.press("1", "X", "b")
+        assert any(line.count("╳") == 14 for line in dashboard.lines), "a row is a line"
+        await dashboard.press(*["up"] * 3)
+        assert "n28 " in dashboard.text, "the cursor is kept in sight"
+        await dashboard.press("escape")
+        for size in ((80, 24), (40, 10)):
+            await dashboard.pilot.resize_terminal(*size)
+            await dashboard.press("home", "end")
+            assert any(line.startswith("u n30 ") for line in dashboard.lines)
+            if size[1] > 10:
+                assert "OBSERVER" in dashboard.text and "recent requests" in dashboard.text
+
+    run_dashboard(scenario, *cluster_of(THIRTY))
+
+
+def test_the_ring_names_all_of_twelve_nodes_on_every_screen() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        for size in ((120, 35), (200, 60), (80, 24)):
+            await dashboard.pilot.resize_terminal(*size)
+            await dashboard.settle()
+            pane = dashboard.app.query_one(RingPane)
+            drawn = "".join(pane.render_line(y).text for y in range(pane.size.height))
+            assert set(re.findall(r"n\d+", drawn)) == set(THIRTY[:12])
+
+    run_dashboard(scenario, *cluster_of(THIRTY[:12]))
+
+
+def test_dialogs_can_be_used_on_ten_lines() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("X", "i")
+        assert "kvctl partition n1 n2,n3,n4,n5" in dashboard.text
+        assert "enter apply" in dashboard.text
+        await dashboard.press(*["down"] * 4)
+        assert "n5 " in dashboard.text
+        await dashboard.press("tab", *["up"] * 3)
+        assert "n2 " in dashboard.text, "the link under the cursor is in sight"
+        await dashboard.press("escape", "D")
+        await dashboard.until(lambda: "type n1 to confirm" in dashboard.text)
+
+    run_dashboard(scenario, *busy_cluster(), size=(40, 10))

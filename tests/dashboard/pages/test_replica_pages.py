@@ -1,0 +1,165 @@
+"""The pages of hints and of Merkle trees, and sorting tables."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.analysis.feeds.base import FeedKind
+from kvctl.analysis.merkle_diff import Child, LevelSeen, TreePosition
+from kvctl.analysis.model.observation import NodeAnswered
+from kvctl.dashboard.pages.merkle import pair_row
+from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.widgets.fixed_table import FixedTable
+from kvctl.dashboard.widgets.sorted_table import SortedTable, sort_value
+from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
+from tests.dashboard.pages.readers import compared, tree
+from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, answered, silent, view_after
+
+
+def queue(at_ms: int, *, held: bool) -> NodeAnswered:
+    """What n4 says of its hints for n3, which drain."""
+    count = 80 if at_ms < 2800 else 40
+    said = {"target": "n3", "count": count, "oldest_ms": 8000, "delivered": 80 - count}
+    return answered("n4", BEGAN_MS + at_ms, hints=[{**said, "held": held}])
+
+
+def test_hints_are_pushed_held_and_released_and_the_page_says_until_when_they_drain() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("4")
+        row = next(line for line in dashboard.rows if line.startswith("n4"))
+        assert row.split()[-4:-1] == ["8.0s", "80.0", "0.5s"]
+        await dashboard.play(
+            ("f", ("push_hints", "n4"), "cannot deliver to n3 (unreachable)  [kvctl handoff n4]"),
+            ("enter h", ("hold_hints", True), "kvctl hints hold"),
+            ("U", ("hold_hints", False), "kvctl hints release"),
+        )
+        await dashboard.tell(queue(3100, held=True))
+        await dashboard.play(
+            ("f", None, "hint delivery is paused"),
+            ("enter r", ("hold_hints", False), "resumed hint delivery"),
+            ("enter R", ("start", "n3"), "started n3"),
+        )
+
+    told = [silent("n3", BEGAN_MS + 2500), queue(2500, held=False), queue(3000, held=False)]
+    run_dashboard(scenario, *busy_cluster(), *told)
+
+
+def test_the_ages_of_comparisons_change_together_and_not_every_second() -> None:
+    began_ms = BEGAN_MS - BEGAN_MS % 10_000
+    ages = {"n2": 3, "n5": 8}
+    seen = [
+        compared("repaired", b=b, last_success_ms=began_ms + at * 1000) for b, at in ages.items()
+    ]
+    view = view_after(*busy_cluster(), answered("n1", began_ms + 10_000, repair=seen))
+
+    def shown(second: int) -> str:
+        scene = Scene(view, now_ms=began_ms + second * 1000, kind=FeedKind.LIVE)
+        rows = [pair_row(scene, ("n1", name), 9, None) for name in ages]
+        return " ".join(row.cells[-2].text for row in rows)
+
+    assert [shown(second) for second in (10, 12, 14, 17, 18, 20, 29, 30)] == [
+        *["<10s <10s"] * 2,
+        *["10s <10s"] * 2,
+        "10s 10s",
+        *["20s 20s"] * 2,
+        "30s 30s",
+    ]
+
+
+def test_the_tree_is_descended_to_the_key_that_differs_and_left_again() -> None:
+    reader = tree()
+    late = reader.levels[TreePosition(("n1", "n2"))]
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("5")
+        await dashboard.look_up()
+        await dashboard.press("enter", "enter")
+        dashboard.app.page.take(late)
+        await dashboard.settle()
+        assert "loading..." in dashboard.text, "an answer about another place is not shown"
+        await dashboard.look_up()
+        for down, counted in ((0, "1 of 2 differ"), (3, "1 of 20 differ"), (17, "1 of 64 differ")):
+            assert counted in dashboard.text
+            await dashboard.press(*["down"] * down, "enter")
+            await dashboard.look_up()
+        line = next(line for line in dashboard.rows if line.startswith("user:1"))
+        assert line.split() == ["user:1", "differs", "n1:2", "n2:1", "missing"]
+        await dashboard.press("enter", "backspace")  # below the keys there is nothing
+        await dashboard.look_up()
+        assert dashboard.app.page.query_one("#tree").cursor_key == str(3 * 64 + 17)
+        await dashboard.press("escape", "backspace", "escape")
+        await dashboard.look_up()
+        assert "root  1 of 1 differ" in dashboard.text
+
+        reader.levels = {root: LevelSeen(root, children)}
+        dashboard.app.page.forget()
+        await dashboard.look_up()
+        rows = dashboard.app.page.query_one("#tree", FixedTable).rows
+        assert [row.cells[1].text for row in rows] == ["empty", "equal", "differs"]
+        await dashboard.press("backspace", "down")
+        await dashboard.look_up()
+        assert "n2 does not answer" in dashboard.text
+
+    root, nothing, something = TreePosition(("n1", "n2")), "0" * 32, "a" * 32
+    hashes = ((nothing, nothing), (something, something), (something, nothing))
+    children = tuple(Child(number, pair) for number, pair in enumerate(hashes))
+    run_dashboard(scenario, *busy_cluster(), reader=reader)
+
+
+def test_pairs_that_differ_stand_first_and_are_compared_repaired_and_explained() -> None:
+    different = compared("different", a="n3", b="n4")
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("5")
+        pairs = dashboard.app.query_one("#pairs", SortedTable)
+        assert pairs.rows[0].key == "n3 n4"
+        await dashboard.play(
+            ("m", ("begin_comparison", "n3", "n4"), "kvctl merkle n3 n4"),
+            ("R", ("begin_repair", "n3"), "kvctl repair n3"),
+        )
+        await dashboard.press("slash")
+        await dashboard.type("n3")
+        dashboard.app.run_command("nodes")
+        await dashboard.settle()
+        dashboard.app.run_command("merkle n2 n1")
+        await dashboard.look_up()
+        assert pairs.cursor_key == "n1 n2"
+        await dashboard.press("question_mark")
+        text = " ".join(dashboard.text.replace("│", "").split())
+        assert "How do n1 and n2 find the keys that differ?" in text
+        assert "Key user:1 (" in text and ") has vector clock " in text
+
+    told = [*busy_cluster(), answered("n3", BEGAN_MS + 2500, repair=[different])]
+    run_dashboard(scenario, *told, reader=tree())
+
+
+def test_o_sorts_by_the_next_column_and_a_click_on_a_heading_by_that_one() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        table = dashboard.app.query_one("#nodes", SortedTable)
+        x = sum(width + 1 for width in table.widths[:6]) + 2
+        await dashboard.pilot.click("#nodes", offset=(x, 1))
+        for keys, heading, order in (
+            ((), " KEYS▼ ", "n4 n1 n2 n3 n5"),  # the largest first
+            (("O",), " KEYS▲ ", "n1 n2 n3 n5 n4"),
+            (("o", "o", "o"), " KEYS ", "n1 n2 n3 n4 n5"),
+            (("o",), " NODE▲ ", "n1 n2 n3 n4 n5"),
+        ):
+            await dashboard.press(*keys)
+            assert " ".join(row.key for row in table.rows) == order
+            assert heading in dashboard.text
+
+    run_dashboard(scenario, *busy_cluster(), answered("n4", BEGAN_MS + 2500, keys=2000))
+
+
+@pytest.mark.parametrize(
+    "cells",
+    [
+        ["-", "0", "9", "120", "12k"],
+        ["<1s", "5.2s", "99s", "2m", "3h"],
+        ["0.9ms", "12.0ms", "1s"],
+        ["900B", "1.2K", "48M", "1.0G"],
+        ["n1", "n2", "n10"],
+    ],
+)
+def test_cells_stand_in_the_order_of_what_they_mean(cells: list[str]) -> None:
+    assert sorted(values := [sort_value(cell) for cell in cells]) == values

@@ -1,0 +1,49 @@
+"""The ring's widget by itself: what stands inside the ring never moves its edge."""
+
+from __future__ import annotations
+
+import asyncio
+
+from textual.app import App, ComposeResult
+from wcwidth import wcswidth
+
+from kvctl.analysis.availability import Service
+from kvctl.analysis.diagrams.ring_raster import arcs_of
+from kvctl.dashboard.pages.overview import clipped
+from kvctl.dashboard.widgets.ring_pane import Inside, Label, RingPane, RingPicture
+from tests.unit.analysis.model.scripted_cluster import NAMES, ring_of
+
+SIZE = (38, 18)
+BARE = RingPicture(arcs_of(ring_of()), health=(Service.FULL,) * 64)
+WIDE = clipped("购物车" * 12, 12)
+MIDDLE = (*((f"a line of middle {number}", "") for number in range(7)), (WIDE, ""))
+LABELS = tuple(Label(place / 5, f"{node}(1)") for place, node in enumerate(NAMES))
+
+
+class OnlyARing(App[None]):
+    """The widget on the whole screen."""
+
+    def compose(self) -> ComposeResult:
+        yield RingPane()
+
+
+def test_a_label_without_room_beside_the_middle_is_left_out_and_the_edge_stays() -> None:
+    async def drawn() -> list[list[str]]:
+        app, found = OnlyARing(), []
+        async with app.run_test(size=(60, 28)) as pilot:
+            pane = app.query_one(RingPane)
+            for inside in (Inside(), Inside(MIDDLE, LABELS)):
+                pane.picture = BARE._replace(inside=inside)
+                pane.render_line(14)
+                await pilot.resize_terminal(*SIZE)
+                while pane.size != SIZE:
+                    await pilot.pause()
+                found.append([pane.render_line(line).text for line in range(SIZE[1])])
+        return found
+
+    bare, full = asyncio.run(drawn())
+    assert [line[-3:] for line in full] == [line[-3:] for line in bare]
+    shown = "\n".join(full)
+    assert all(text in shown for text, _ in MIDDLE)
+    assert {wcswidth(line) for line in full} == {SIZE[0]}
+    assert "n1(1)" in shown and "n2(1)" not in shown

@@ -1,0 +1,22 @@
+"""Keys that arrive together, as over a slow connection."""
+
+from __future__ import annotations
+
+from textual.events import Key
+
+from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
+
+
+def test_a_key_that_comes_with_that_of_a_page_is_one_of_that_page() -> None:
+    """R repairs on the page of Merkle trees, and restarts a node on all others."""
+
+    async def scenario(dashboard: Dashboard) -> None:
+        for keys, call in (("5R", ("begin_repair", "n1")), ("1R", ("restart", "n1"))):
+            for key in keys:
+                dashboard.app.post_message(Key(key, key))
+            await dashboard.until(
+                lambda: dashboard.cluster.calls and "in progress" not in dashboard.notice
+            )
+            assert dashboard.cluster.calls.pop() == call
+
+    run_dashboard(scenario, *busy_cluster())

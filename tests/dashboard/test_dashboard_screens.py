@@ -1,0 +1,158 @@
+"""What the pages show at the sizes that matter."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.analysis.feeds.base import FeedKind
+from kvctl.analysis.model.observation import Observation, ProcessWord
+from kvctl.dashboard.pages.overview import operation_rows
+from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.widgets.header import header_text
+from kvctl.dashboard.widgets.node_rows import gossip_rows
+from kvctl.dashboard.widgets.ring_pane import RingPane
+from tests.dashboard.dashboard_pilot import (
+    NAMES,
+    NOW_MS,
+    Dashboard,
+    assert_snapshot,
+    busy_cluster,
+    run_dashboard,
+)
+from tests.dashboard.pages.readers import CART, GONE, compared, events, log_lines, tree
+from tests.unit.analysis.model.scripted_cluster import (
+    BEGAN_MS,
+    all_up,
+    answered,
+    beliefs,
+    cluster_seen,
+    cut_fault,
+    put_seen,
+    silent,
+    view_after,
+)
+
+
+def broken_cluster() -> list[Observation]:
+    """One node of each kind, and something to see on every page."""
+    links = [(one, "n5") for one in NAMES if one != "n5"]
+    others = {"n2": "down", "n3": "suspect"}
+    hints = [{"target": "n3", "count": count, "delivered": 80 - count} for count in (80, 40)]
+    pair = compared("comparing", level="leaf", partitions=20, leaves_differing=3, bytes=2048)
+    return [
+        *busy_cluster(),
+        *events(),
+        silent("n2", BEGAN_MS + 2500, ProcessWord.DEAD),
+        silent("n3", BEGAN_MS + 2500, ProcessWord.PAUSED),
+        answered("n1", BEGAN_MS + 2500, members=beliefs(age_ms=5200, **others), repair=[pair]),
+        answered("n4", BEGAN_MS + 2500, members=beliefs(age_ms=5200, **others), hints=hints[:1]),
+        answered("n4", BEGAN_MS + 3000, members=beliefs(age_ms=5700, **others), hints=hints[1:]),
+        answered("n5", BEGAN_MS + 2500, faults=[cut_fault(*links, hits=40)]),
+    ]
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 35), (200, 60)], ids=str)
+def test_every_page_fits_every_size(size: tuple[int, int], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TZ", "UTC")  # the timeline shows local time
+    time.tzset()
+    reader = tree(CART, GONE)
+    reader.lines = log_lines()
+
+    async def scenario(dashboard: Dashboard) -> None:
+        for name in dashboard.app.PAGES.values():
+            dashboard.app.action_show_page(name)
+            await dashboard.look_up()
+            if name == "merkle":
+                await dashboard.press("enter", "enter")
+                await dashboard.look_up()
+            assert_snapshot(f"{name}-{size[0]}x{size[1]}", dashboard.text)
+        await dashboard.press("1", "X", "m")
+        assert_snapshot(f"partition-{size[0]}x{size[1]}", dashboard.text)
+
+    run_dashboard(scenario, *broken_cluster(), size=size, reader=reader)
+
+
+def test_ascii_means_ascii_and_the_ring_is_drawn_with_the_signs_of_the_owners(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("NO_COLOR", "1")
+
+    async def scenario(dashboard: Dashboard) -> None:
+        assert_snapshot("overview-ascii-120x35", dashboard.text)
+        for key in (*"2345678", "question_mark", "escape", "X", "escape", "1", "D"):
+            await dashboard.press(key)
+            if key in "3567":
+                await dashboard.look_up()
+            if key == "D":
+                await dashboard.until(lambda: "to confirm" in dashboard.text)
+            assert dashboard.text.isascii(), [one for one in dashboard.lines if not one.isascii()]
+        await dashboard.press("escape", "ctrl+p")
+        await dashboard.until(lambda: "change R, W or the quorum mode" in dashboard.text)
+        assert dashboard.text.isascii()
+
+    run_dashboard(scenario, *broken_cluster(), ascii=True, reader=tree(CART, GONE))
+
+
+def test_the_picture_follows_the_cluster_and_is_painted_only_if_something_changed() -> None:
+    now_ms = [NOW_MS]
+
+    async def scenario(dashboard: Dashboard) -> None:
+        app, scene = dashboard.app, dashboard.app.scene
+        await dashboard.settle()
+        assert app.scene is scene, "nothing has changed"
+        pane = app.query_one(RingPane)
+        labels = {label.text: label.position for label in pane.picture.inside.labels}
+        assert list(labels) == ["n1✓", "n2✓", "n3✗", "n4·", "n5"]
+        ends = [(line.start, line.end) for line in pane.picture.inside.lines]
+        assert ends == [(labels["n1✓"], labels[one]) for one in ("n1✓", "n2✓", "n4·")]
+
+        now_ms[0] += 60_000  # then nobody knows who of them is still away
+        told = [replace(answered(one, now_ms[0]), version="0.2.0") for one in ("n1", "n2")]
+        await dashboard.tell(*told)
+        assert not pane.picture.inside.lines and pane.picture.marked is None
+        assert "user:1" in dashboard.text, "the list still has it"
+        assert "n1,n2 still run kvctl 0.2.0" in dashboard.notice
+        assert "kvctl restart --all" in dashboard.notice
+        assert dashboard.text.count("●U v0.2.0") == 2
+        await dashboard.press("question_mark")
+        assert "kvctl restart --all --rolling" in dashboard.text
+        await dashboard.press("escape")
+        await dashboard.tell(*(answered(one, now_ms[0] + 1) for one in ("n1", "n2")))
+        assert "v0.2.0" not in dashboard.text
+        assert "no nodes are running a version other than" in dashboard.notice
+
+        await dashboard.play(("K", ("kill", "n1"), "killed n1"))
+        await dashboard.tell(cluster_seen(cluster_id="b"), *all_up()[1:])
+        assert "cluster 'demo' was recreated" in dashboard.notice
+        assert "user:1" not in dashboard.text
+        await dashboard.play(("U", None, "nothing to undo"))
+
+    before = cluster_seen(cluster_id="a")
+    run_dashboard(scenario, before, *busy_cluster()[1:], clock=lambda: now_ms[0])
+
+
+def test_the_header_says_what_is_known_and_which_ranges_cannot_be_written() -> None:
+    strict = {"n": 3, "r": 2, "w": 3, "mode": "strict"}
+    up = [answered(one, BEGAN_MS + 1000, quorum=strict) for one in NAMES]
+    down = [silent(name, NOW_MS + 5000) for name in NAMES]
+    told: list[Observation] = []
+    for more, words in (
+        ([], "no ring yet"),
+        ([cluster_seen(w=3, mode="strict")], "polling nodes"),
+        (up, "64 ok"),
+        ([silent("n1", NOW_MS)], " no write quorum"),
+        (down, "STOPPED 7.0s"),
+    ):
+        told += more
+        scene = Scene(view_after(*told), now_ms=NOW_MS + 5000, kind=FeedKind.LIVE)
+        assert words in header_text(scene, 160).plain
+    assert gossip_rows(scene, 9)[0].cells[2].text == "●U 7.4s", "ages grow"
+
+
+def test_the_time_of_a_slow_operation_fits_its_column() -> None:
+    view = view_after(replace(put_seen("cart", NOW_MS), took_ms=1022.3))
+    [row] = operation_rows(Scene(view, NOW_MS, FeedKind.LIVE))
+    assert row.cells[-1].text == "1.0s"

@@ -1,0 +1,78 @@
+"""The ring drawn in cells: a whole circle, in arcs people can tell apart."""
+
+from __future__ import annotations
+
+from itertools import groupby
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.analysis.diagrams.ring_raster import (
+    arcs_of,
+    inner_label,
+    inner_line,
+    partition_at,
+    ring_raster,
+    ring_strip,
+)
+from kvctl.analysis.diagrams.sparkline import sparkline
+from tests.unit.analysis.model.scripted_cluster import NAMES, ring_of
+
+
+@pytest.mark.parametrize("size", [(38, 18), (60, 30), (20, 8), (11, 5)])
+def test_the_raster_holds_the_whole_circle(size: tuple[int, int]) -> None:
+    raster = ring_raster(*size)
+    assert (len(raster), {len(row) for row in raster}) == (size[1], {size[0]})
+    positions = [place for row in raster for cell in row for place in cell if place is not None]
+    assert {int(place * 10) for place in positions} == {*range(10)}
+
+
+def test_the_circle_begins_at_the_top_and_runs_clockwise() -> None:
+    raster = ring_raster(40, 20)
+    seen = (raster[0][21][1], raster[10][39][0], raster[19][20][1] or raster[19][20][0])
+    assert [place and round(4 * place) for place in seen] == [0, 1, 2]
+
+
+@pytest.mark.parametrize("size", [(38, 18), (62, 30)])
+@pytest.mark.parametrize("end", [0.1, 0.5, 0.9])
+def test_lines_inside_the_ring_never_touch_it(size: tuple[int, int], end: float) -> None:
+    raster = ring_raster(*size)
+    line = inner_line(0.0, end, *size)
+    x, y = inner_label(end, 3, *size)
+    inside = [*(cell for cell, _ in line[1:-1]), *((x + at, y) for at in range(3))]
+    assert all(raster[y][x] == (None, None) for x, y in inside)
+
+
+def test_every_position_has_a_partition() -> None:
+    assert (partition_at(0.0, 64), partition_at(0.999999999, 64)) == (0, 63)
+    assert [partition_at(place, 8) for place in ring_strip(8)] == [*range(8)]
+
+
+def test_each_owner_has_one_arc_and_what_moves_lies_at_its_end() -> None:
+    ring, moving = ring_of(partitions=1024), frozenset(range(0, 1024, 3))
+    arcs = arcs_of(ring, moving)
+    assert sorted(arcs.order) == [*range(1024)]
+    pieces = [it for it, _ in groupby(arcs.order, lambda one: (arcs.owners[one], one in moving))]
+    assert pieces == [(name, moves) for name in NAMES for moves in (False, True)]
+    assert [arcs.places[one] for one in arcs.order] == sorted(arcs.places), "marks fit"
+    for node, middle in arcs.middles.items():
+        assert arcs.owners[arcs.order[int(middle * 1024)]] == node
+
+
+def test_nodes_of_every_data_center_have_arcs_side_by_side() -> None:
+    """The map names the owners of one center first."""
+    ring = ring_of(NAMES[:4], n=4, partitions=1024)
+    ring = replace(ring, owners=tuple(tuple(sorted(row)) for row in ring.owners))
+    assert [*arcs_of(ring).middles] == ["n1"]
+    centers = (frozenset({"n2", "n4"}), frozenset({"n1", "n3"}))
+    assert [*arcs_of(ring, centers=centers).middles] == ["n2", "n1"]
+
+
+@pytest.mark.parametrize(
+    ("samples", "width", "top", "shown"),
+    [([0, 5, 10], 5, None, "  ▁▅█"), ([], 3, None, "   "), ([1, 2, 3, 99], 2, 9, "▃█")],
+)
+def test_a_sparkline_fills_its_width_from_the_right(
+    samples: list[float], width: int, top: float | None, shown: str
+) -> None:
+    assert sparkline(samples, width, top=top) == shown

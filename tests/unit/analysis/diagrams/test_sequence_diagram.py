@@ -1,0 +1,35 @@
+"""Events as a Mermaid diagram: every event a note, arrows from what its node had heard of."""
+
+from __future__ import annotations
+
+from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
+from kvctl.analysis.happened_before import key_of
+from kvctl_node.protocol.events import NodeEvent
+
+
+def event(node: str, seq: int, kind: str, **clock: int) -> NodeEvent:
+    return NodeEvent(0, node, 1, seq, kind, {}, clock)
+
+
+def test_an_arrow_leads_from_what_a_node_had_heard_of() -> None:
+    started = event("n3", 1, "node_started", n3=1)
+    alive = event("n1", 1, "member_alive", n1=1, n3=1)
+    diagram = mermaid_diagram([started, alive], ["n1", "n3"], {key_of(alive): "member=n3"})
+    assert diagram.splitlines() == [
+        "sequenceDiagram",
+        "    participant p0 as n1",
+        "    participant p1 as n3",
+        "    Note over p1: node_started",
+        "    p1-->>p0: after node_started",
+        "    Note over p0: member_alive member=n3",
+    ]
+
+
+def test_nothing_in_an_event_means_anything_to_mermaid() -> None:
+    wild = event("end", 1, "kind", end=1)
+    diagram = mermaid_diagram([wild], [], {key_of(wild): 'a;b#c\n%%{init}%% <b> "' + "x" * 99})
+    [_, participant, note] = diagram.splitlines()
+    assert participant == "    participant p0 as end"
+    text = note.removeprefix("    Note over p0: ")
+    assert text.startswith("kind a#59;b#35;c")
+    assert not set("<>%\n") & set(text)

@@ -1,0 +1,149 @@
+"""What was recorded is seen again, at any moment of it."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import stat
+from pathlib import Path
+
+import pytest
+
+from kvctl.analysis.feeds.base import FeedError
+from kvctl.analysis.feeds.recorder import EVENTS_PER_S_MAX, Recorder
+from kvctl.analysis.feeds.replay import CHECKPOINT_EVERY, Recording, ReplayFeed, read_recording
+from kvctl.analysis.model.observation import EventsMissed, Observation
+from kvctl.analysis.model.reducer import reduce
+from kvctl.analysis.model.state import ClusterView
+from kvctl.errors import NewerFormatError
+from tests.unit.analysis.model.scripted_cluster import (
+    BEGAN_MS,
+    NAMES,
+    all_up,
+    answered,
+    event,
+    put_seen,
+    silent,
+    view_after,
+)
+
+
+class Watcher:
+    """A sink that reduces."""
+
+    view = ClusterView()
+    jumps = 0
+
+    def observe(self, observation: Observation) -> None:
+        self.view = reduce(self.view, observation)
+
+    def replace(self, view: ClusterView) -> None:
+        self.jumps += 1
+        self.view = view
+
+
+def story() -> list[Observation]:
+    told = all_up()
+    for second in range(2, 200):
+        at_ms = BEGAN_MS + second * 1000
+        told += [answered(name, at_ms, keys=second) for name in NAMES[1:]]
+        told.append(silent("n1", at_ms))
+        told.append(event("n2", second, "hint_stored", at_ms=at_ms, target="n1", queued=second))
+    return [*told, put_seen("k", BEGAN_MS + 200_000, n4="n1")]
+
+
+def recorded(path: Path, observations: list[Observation]) -> Recording:
+    with Recorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
+        for observation in observations:
+            recorder.record(observation)
+    return read_recording(path)
+
+
+@pytest.mark.slow
+def test_a_recording_holds_every_observation_and_plays_from_any_moment(tmp_path: Path) -> None:
+    told = story()
+    recording = recorded(tmp_path / "r", told)
+    assert recording.between(0, recording.ended_ms) == told
+    assert stat.S_IMODE((tmp_path / "r").stat().st_mode) == 0o600
+    assert len(told) > 3 * CHECKPOINT_EVERY, "or checkpoints would not be used"
+    for second in (0, 1, 5, 64, 150, 300):
+        moment_ms = BEGAN_MS + second * 1000
+        expected = view_after(*(one for one in told if one.at_ms <= moment_ms))
+        assert recording.view_at(moment_ms) == expected
+
+    feed, watcher = ReplayFeed(recording, clock=lambda: 0), Watcher()
+
+    async def play() -> None:
+        task = asyncio.create_task(feed.run(watcher))
+        await asyncio.sleep(0)
+        feed.advance(3000)
+        feed.seek(BEGAN_MS + 100_000)
+        feed.advance(1000)
+        task.cancel()
+
+    asyncio.run(play())
+    assert feed.position_ms == BEGAN_MS + 101_000
+    assert watcher.jumps == 2, "to the beginning, and where it was sent"
+    assert watcher.view == recording.view_at(BEGAN_MS + 101_000)
+    feed.seek(0)
+    assert feed.position_ms == BEGAN_MS
+    feed.advance(10**9)
+    assert feed.ended
+
+
+def test_the_rate_of_events_is_bounded_and_what_is_left_out_is_counted(tmp_path: Path) -> None:
+    burst = [event("n1", seq, "x") for seq in range(1, EVENTS_PER_S_MAX + 31)]
+    recording = recorded(tmp_path / "r", [*all_up(), *burst, answered("n1", BEGAN_MS + 5000)])
+    assert EventsMissed(BEGAN_MS + 5000, 30) in recording.between(0, recording.ended_ms)
+    view = recording.view_at(recording.ended_ms)
+    assert (view.events_missed, len(view.events)) == (30, EVENTS_PER_S_MAX)
+
+
+def test_a_recording_that_was_cut_off_ends_at_its_last_whole_line(tmp_path: Path) -> None:
+    recorded(tmp_path / "r", all_up())
+    (tmp_path / "r").write_bytes((tmp_path / "r").read_bytes()[:-20])
+    cut_off = read_recording(tmp_path / "r")
+    assert cut_off.between(0, cut_off.ended_ms) == all_up()[:-1]
+    assert cut_off.is_cut_off
+
+
+HEAD = b'{"format":"kvctl-recording","version":1,"cluster":"demo","began_ms":1}\n'
+
+
+@pytest.mark.parametrize(
+    ("content", "reason"),
+    [
+        (b"", "is empty"),
+        (b"hello\n", "is not a dashboard recording"),
+        (b'{"format":"x","version":1}\n', "is not a dashboard recording"),
+        (b"\xff\n", "is not a dashboard recording"),
+        (HEAD, "nothing to replay: .* ends"),
+        (HEAD + b'{"type": "clus', "nothing to replay: .* is truncated"),
+        (HEAD + b'{"type": "answer"}\n', "line 2 of"),
+        (HEAD.replace(b'"version":1', b'"version":2'), "version 2"),
+    ],
+)
+def test_what_cannot_be_played_is_refused(tmp_path: Path, content: bytes, reason: str) -> None:
+    (tmp_path / "r").write_bytes(content)
+    with pytest.raises((FeedError, NewerFormatError), match=reason):
+        read_recording(tmp_path / "r")
+
+
+def test_an_existing_file_is_never_recorded_over(tmp_path: Path) -> None:
+    (tmp_path / "r").write_bytes(b"mine")
+    with pytest.raises(FeedError, match="cannot record"):
+        Recorder(tmp_path / "r", cluster="demo", began_ms=BEGAN_MS)
+    assert (tmp_path / "r").read_bytes() == b"mine"
+
+
+def test_a_full_disk_ends_the_recording_and_nothing_else(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def full(descriptor: int, data: bytes) -> int:
+        raise OSError(28, "No space left on device")
+
+    with Recorder(tmp_path / "r", cluster="demo", began_ms=BEGAN_MS) as recorder:
+        monkeypatch.setattr(os, "write", full)
+        for name in ("n1", "n2"):
+            recorder.record(answered(name, BEGAN_MS))
+    assert recorder.problem == "recording stopped: No space left on device"

@@ -1,0 +1,170 @@
+"""The outlook must say what the store's own slot rule leads to, partition by partition."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from kvctl.analysis.availability import (
+    Reads,
+    Service,
+    cluster_outlook,
+    describe_side,
+    served_by,
+    served_on,
+    side_outlook,
+)
+from kvctl.analysis.model.connectivity import reach_of
+from kvctl.analysis.model.dc_quorum import quorum_within
+from kvctl_node.config import QuorumConfig
+from kvctl_node.ownership.ring.partition_map import PartitionMap
+from kvctl_node.ownership.ring.preference_list import walk
+from kvctl_node.ownership.ring.server import Server
+from tests.placing import first_ring
+from tests.unit.analysis.model.scripted_cluster import NAMES, ring_of
+
+
+@st.composite
+def rings(draw: st.DrawFn) -> PartitionMap:
+    count = draw(st.integers(1, 7))
+    capacities = draw(st.lists(st.sampled_from([0.5, 1, 1, 2, 4]), min_size=count, max_size=count))
+    zones = draw(st.lists(st.sampled_from(["", "a", "b"]), min_size=count, max_size=count))
+    servers = [
+        Server(f"n{place}", capacity=float(capacity), zone=zone)
+        for place, (capacity, zone) in enumerate(zip(capacities, zones, strict=True))
+    ]
+    return first_ring(servers, partitions=16, n=draw(st.integers(1, min(count, 4))))
+
+
+@st.composite
+def settings_of(draw: st.DrawFn, n: int) -> QuorumConfig:
+    return QuorumConfig(
+        n,
+        draw(st.integers(1, n)),
+        draw(st.integers(1, n)),
+        draw(st.sampled_from(["strict", "sloppy"])),
+    )
+
+
+def by_the_rule(
+    ring: PartitionMap, quorum: QuorumConfig, side: frozenset[str]
+) -> list[tuple[Service, Reads]]:
+    """Fill the slots of every partition as a coordinator on that side would."""
+    unreachable = [name for name in ring.members if name not in side]
+    served = []
+    for partition in range(ring.partitions):
+        slots = walk(ring.preference_list(partition), unreachable)
+        primaries = sum(slot.node == slot.primary for slot in slots)
+        filled = sum(slot.node is not None for slot in slots)
+        filled = primaries if quorum.mode == "strict" else filled
+        service = Service.FULL if primaries == quorum.n else Service.DEGRADED
+        reads = Reads.STAND_INS if filled >= quorum.r else Reads.NONE
+        served.append(
+            (
+                service if filled >= quorum.w else Service.BROKEN,
+                Reads.ALL if primaries >= quorum.r else reads,
+            )
+        )
+    return served
+
+
+@pytest.mark.slow
+@settings(max_examples=80, deadline=None)
+@given(rings(), st.data())
+def test_the_outlook_is_what_the_slot_rule_gives_on_each_side_and_on_the_best_one(
+    ring: PartitionMap, data: st.DataObject
+) -> None:
+    quorum = data.draw(settings_of(ring.n))
+    living = sorted(data.draw(st.sets(st.sampled_from(ring.members))))
+    every_link = [(one, other) for one in living for other in living if one != other]
+    cut = frozenset(data.draw(st.sets(st.sampled_from(every_link))) if every_link else ())
+    outlook = cluster_outlook(ring, quorum, reach_of(living, cut))
+    best = [(Service.BROKEN, Reads.NONE)] * ring.partitions
+    for side in outlook.sides:
+        served = by_the_rule(ring, quorum, frozenset(side.nodes))
+        service, reads = Counter(one for one, _ in served), Counter(one for _, one in served)
+        told = (side.writes_full, side.writes_degraded, side.no_writes)
+        assert told == (service[Service.FULL], service[Service.DEGRADED], service[Service.BROKEN])
+        told = (side.reads, side.reads_stand_ins, side.no_reads)
+        assert told == (reads[Reads.ALL], reads[Reads.STAND_INS], reads[Reads.NONE])
+        best = [(max(a, c), max(b, d)) for (a, b), (c, d) in zip(best, served, strict=True)]
+    service, reads = Counter(one for one, _ in best), Counter(one for _, one in best)
+    assert (outlook.full, outlook.degraded) == (service[Service.FULL], service[Service.DEGRADED])
+    assert outlook.no_write == service[Service.BROKEN]
+    assert outlook.no_read == ring.partitions - reads[Reads.ALL]
+
+
+def test_a_node_that_is_rebuilt_serves_only_what_it_has_back() -> None:
+    ring, quorum, reach = ring_of(), QuorumConfig(), reach_of(NAMES, frozenset())
+    own = {name: frozenset(ring.partitions_of(name)) for name in ("n1", "n2")}
+    lacking = frozenset(sorted(own["n1"])[1:])
+    both = own["n1"] & own["n2"]
+    for unproven, degraded, unreadable in (
+        ((("n1", lacking),), lacking, frozenset()),  # the two other owners answer
+        (tuple(own.items()), own["n1"] | own["n2"], both),  # one owner is no read quorum
+    ):
+        outlook = cluster_outlook(ring, quorum, reach, unproven)
+        assert (outlook.degraded, outlook.no_read) == (len(degraded), len(unreadable))
+        served = served_by(ring, quorum, (frozenset(NAMES),), unproven)
+        assert {at for at, one in enumerate(served) if one.health is Service.BROKEN} == unreadable
+
+
+def test_where_sides_overlap_those_are_named_who_reach_exactly_these() -> None:
+    reach = reach_of(["n1", "n2", "n3"], frozenset([("n1", "n3"), ("n3", "n1")]))
+    outlook = cluster_outlook(ring_of(), QuorumConfig(3, 2, 2), reach)
+    names = [describe_side(side).partition(" can")[0] for side in outlook.sides]
+    assert names == ["n2 (reaching n1,n3)", "n1 (reaching n2)", "n3 (reaching n2)"]
+
+
+@pytest.mark.parametrize(
+    ("side", "mode", "sentence"),
+    [
+        (NAMES, "sloppy", "n1,n2,n3,n4,n5 can read and write all keys."),
+        (
+            ("n1", "n2"),
+            "sloppy",
+            "n1,n2 can write all keys, and read 27% of existing keys and all new keys.",
+        ),
+        (("n1",), "sloppy", "n1 cannot read or write any keys."),
+        ((), "strict", "This side cannot read or write any keys."),
+    ],
+)
+def test_a_side_is_described_in_one_sentence(
+    side: tuple[str, ...], mode: str, sentence: str
+) -> None:
+    outlook = side_outlook(ring_of(), QuorumConfig(3, 2, 2, mode), side)
+    assert describe_side(outlook) == sentence
+
+
+def test_the_description_never_rounds_something_away() -> None:
+    ring = ring_of(partitions=1024)
+    outlook = side_outlook(ring, QuorumConfig(3, 2, 2, "sloppy"), ["n1", "n2", "n3", "n4"])
+    almost = replace(
+        outlook, writes_full=0, writes_degraded=1, no_writes=1023, reads=1023, reads_stand_ins=1
+    )
+    assert describe_side(almost) == (
+        "n1,n2,n3,n4 can write 1% of keys, and read 99% of existing keys and all new keys."
+    )
+
+
+@pytest.mark.parametrize(
+    ("level", "writes", "reads"),
+    [
+        ("local", Service.DEGRADED, Reads.ALL),
+        ("quorum", Service.BROKEN, Reads.NONE),
+        ("each", Service.BROKEN, Reads.ALL),
+    ],
+)
+@pytest.mark.parametrize("mode", ["strict", "sloppy"])
+def test_what_a_data_center_can_do_by_itself_follows_from_the_level(
+    level: str, writes: Service, reads: Reads, mode: str
+) -> None:
+    """Its fourth node stands in for nobody in the other center."""
+    centers = {f"{dc}{number}": dc for dc in "ab" for number in range(4)}
+    quorum = quorum_within(QuorumConfig(6, 4, 4, mode), centers, level)
+    owners, side = ("a0", "a1", "a2", "b0", "b1", "b2"), ("a0", "a1", "a2", "a3")
+    assert served_on(side, owners, quorum) == (writes, reads)

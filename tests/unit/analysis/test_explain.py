@@ -1,0 +1,118 @@
+"""Answers about the cluster at hand."""
+
+from __future__ import annotations
+
+from kvctl.analysis.explain import (
+    explain_absence,
+    explain_comparison,
+    explain_quorum,
+    explain_siblings,
+    path_to,
+)
+from kvctl.analysis.merkle_diff import KeySeen, Level, LevelSeen, TreePosition
+from kvctl.analysis.model.connectivity import conditions_of
+from kvctl.analysis.model.dc_quorum import CenterQuorum
+from kvctl.analysis.model.observation import KeyConflict, ProcessWord, VersionSeen
+from kvctl.analysis.model.state import ClusterView
+from kvctl_node.config import QuorumConfig
+from tests.unit.analysis.model.scripted_cluster import (
+    BEGAN_MS,
+    NAMES,
+    all_up,
+    answered,
+    beliefs,
+    cut_fault,
+    event,
+    silent,
+    view_after,
+)
+
+NOW_MS = BEGAN_MS + 32_000
+
+
+def why(view: ClusterView, name: str) -> str:
+    told = explain_absence(view, name, conditions_of(view)[name], NOW_MS)
+    assert told is not None
+    return " ".join((told.question, *told.sentences))
+
+
+def test_an_absence_is_explained_by_who_misses_the_node_since_when_and_what_became_of_it() -> None:
+    row = beliefs(n3="down", age_ms=31_500)
+    view = view_after(
+        *all_up(),
+        event("n1", 1, "peer_unreachable", at_ms=BEGAN_MS + 2000, peer="n3", reason="gone quiet"),
+        event("n2", 1, "member_down", at_ms=BEGAN_MS + 6000, member="n3"),
+        *(answered(name, NOW_MS, members=row) for name in NAMES if name != "n3"),
+        silent("n3", NOW_MS),
+    )
+    told = why(view, "n3")
+    assert told.startswith("Why is n3 down? n1,n2,n4,n5 lost contact with n3 at ")
+    assert "(30s ago): gone quiet." in told
+    assert "The last heartbeat from n3 was seen at" in told and "(31s ago)." in told
+    assert "The n3 process has exited." in told
+    assert "Fallback nodes accept its writes" in told
+
+
+def test_a_suspicion_names_the_fault_and_what_is_missing_for_down() -> None:
+    view = view_after(
+        *all_up(),
+        *(
+            answered(
+                name,
+                NOW_MS,
+                members=beliefs(n2="suspect"),
+                faults=[cut_fault(("n1", "n2"), ("n3", "n4"))],
+            )
+            for name in ("n1", "n3", "n4")
+        ),
+    )
+    told = why(view, "n2")
+    assert "n1,n3,n4 lost contact with n2 before the dashboard was opened." in told
+    assert "Fault f1 cuts links between n2 and n1. Type :heal f1 to remove it." in told
+    assert "marked down when two nodes have had no heartbeat" in told
+
+
+def test_a_paused_node_that_nobody_misses_yet() -> None:
+    told = why(view_after(*all_up(), silent("n2", NOW_MS, ProcessWord.PAUSED)), "n2")
+    assert "The other nodes have not detected the failure yet." in told
+    assert "Press P to resume it." in told
+
+
+def test_nothing_is_to_be_explained_of_a_node_that_is_up() -> None:
+    view = view_after(*all_up())
+    assert explain_absence(view, "n1", conditions_of(view)["n1"], NOW_MS) is None
+
+
+def test_the_quorum_in_force_is_explained_with_its_own_numbers() -> None:
+    strong = explain_quorum(QuorumConfig(3, 2, 2, "strict")).sentences
+    assert "waits for W=2 of the replicas, and a read waits for R=2" in strong[0]
+    assert "R+W = 4 > N = 3: " in strong[1]
+    weak = " ".join(explain_quorum(QuorumConfig(3, 1, 1, "strict")).sentences)
+    assert "R+W = 2 <= N = 3" in weak
+    local = CenterQuorum(4, 2, 2, "sloppy", "local")
+    assert "regardless of R and W" in explain_quorum(local).sentences[0]
+
+
+def test_the_numbers_of_a_clock_are_explained_by_the_writes_they_count() -> None:
+    versions = (VersionSeen(("n1", 4), "a"), VersionSeen(("n2", 2), "b"))
+    told = explain_siblings(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions)).sentences
+    assert "n1:4 is write number 4 to cart coordinated by n1." in told[1]
+    assert "up to n1:3 n2:1" in told[2]
+    assert "Write n1:4 had not seen n2:2." in told
+
+
+def test_a_comparison_is_explained_by_the_way_to_a_key() -> None:
+    ring = view_after(*all_up()).ring
+    assert ring is not None
+    pair, partition = ("n1", "n2"), ring.partition_of(b"cart")
+    way = path_to(pair, b"cart", ring)
+    assert way[0] == "root" and way[2] == f"range {partition}" and way[3].startswith("leaf ")
+    repair = event("n1", 3, "keys_repaired", peer="n2", count=5, keys=["cart"])
+    told = " ".join(explain_comparison(pair, ring, None, repair).sentences)
+    assert f"differed along {' > '.join(way)}" in told
+    assert "4 more keys were repaired at the same time." in told
+    place = TreePosition(pair, Level.KEYS, partition * 64)
+    seen = LevelSeen(place, keys=(KeySeen("cart", ("a", None), ("n1:2", None)),))
+    told = " ".join(explain_comparison(pair, ring, seen, None).sentences)
+    assert "Key cart (root > " in told
+    assert "has vector clock n1:2 on n1 and is missing on n2." in told

@@ -1,0 +1,72 @@
+"""The story of a key: order and siblings follow from what each write had seen, not from clocks."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kvctl.analysis.key_history import other_sentence, sentence_of, told, writes_in
+from kvctl_node.protocol.events import NodeEvent
+
+
+def written(node: str, at_ms: int, dot: int, **said: Any) -> NodeEvent:
+    fields = {"op": "put", "acked": ["n1", "n2"], "hinted": {}, **said}
+    return NodeEvent(at_ms, node, 1, dot, "key_written", fields | {"dot": [node, dot]})
+
+
+FIRST = written("n1", 900, 1, version=[["n1", 1]])
+BESIDE = written("n3", 500, 1, version=[["n3", 1]], hinted={"n4": "n1"})
+LAST = written("n1", 100, 2, version=[["n1", 2], ["n3", 1]], op="del")
+
+
+def test_a_write_comes_after_all_that_it_had_seen_whatever_the_clocks_say() -> None:
+    story = list(told(writes_in([LAST, FIRST, BESIDE])))
+    assert [one.write.dot for one in story] == [("n3", 1), ("n1", 1), ("n1", 2)]
+    assert [[it.dot for it in one.beside] for one in story] == [[], [("n3", 1)], []]
+    assert [set(one.replaced) for one in story] == [set(), set(), {("n1", 1), ("n3", 1)}]
+
+
+def test_a_sentence_says_what_was_seen_what_was_not_and_who_keeps_it() -> None:
+    alone, beside, last = map(sentence_of, told(writes_in([FIRST, BESIDE, LAST])))
+    assert alone.splitlines() == [
+        "n3 coordinated write n3:1.",
+        "Write n3:1 had not seen any earlier version.",
+        "n1 and n2 acknowledged the write.",
+        "n4 acted as a fallback node for n1 and stored a hint.",
+    ]
+    assert "Write n1:1 had not seen n3:1, so both are kept as siblings." in beside
+    assert last.startswith("n1 coordinated delete n1:2.\nDelete n1:2 replaced n3:1 and n1:1")
+
+
+def test_two_writes_that_had_seen_the_same_one_are_both_told_so() -> None:
+    left = written("n1", 1000, 2, version=[["n1", 2]])
+    right = written("n3", 1001, 1, version=[["n1", 1], ["n3", 1]])
+    _, first, second = map(sentence_of, told(writes_in([FIRST, left, right])))
+    assert "replaced n1:1, which it had seen" in first
+    assert "had seen n1:1.\nWrite n3:1 had not seen n1:2, so both are kept as siblings" in second
+
+
+def test_a_blind_put_has_not_seen_the_one_before_it_at_the_same_node() -> None:
+    blind = written("n1", 1000, 2, version=[["n1", 2]], unseen=[["n1", 1, 1]], how="blind")
+    _, second = map(sentence_of, told(writes_in([FIRST, blind])))
+    _, unseen, cause, _ = second.splitlines()
+    assert unseen == "Write n1:2 had not seen n1:1, so both are kept as siblings."
+    assert cause.startswith("The client used --blind")
+
+
+def test_a_blind_put_stands_where_it_was_made_though_it_has_seen_fewer_writes() -> None:
+    second = written("n1", 1000, 2, version=[["n1", 2]])
+    blind = written("n3", 1001, 1, version=[["n3", 1]])
+    story = list(told(writes_in([blind, second, FIRST])))
+    assert [one.write.dot for one in story] == [("n1", 1), ("n1", 2), ("n3", 1)]
+    assert [[it.dot for it in one.beside] for one in story] == [[], [], [("n1", 2)]]
+
+
+def test_writes_that_are_not_told_of_are_not_made_up() -> None:
+    [only] = told(writes_in([LAST]))
+    assert "earlier writes that are not in the event log" in sentence_of(only)
+
+
+def test_what_became_of_the_copies_is_told_in_between() -> None:
+    home = NodeEvent(1, "n4", 1, 1, "hint_delivered", {"target": "n1", "count": 1, "queued": 0})
+    assert other_sentence(home) == "n4 delivered 1 hint to n1 (0 pending)."
+    assert other_sentence(FIRST) == ""

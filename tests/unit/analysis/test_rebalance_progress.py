@@ -1,0 +1,56 @@
+"""What the dashboard tells of partitions that move."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Any
+
+from msgspec.structs import replace
+
+from kvctl.analysis.feeds.base import FeedKind
+from kvctl.analysis.model.observation import NodeAnswered
+from kvctl.analysis.model.reducer import reduce
+from kvctl.analysis.rebalance_progress import moves_in
+from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.widgets.header import header_text
+from kvctl_node.protocol.admin_messages import ChangesAnswer
+from tests.unit.analysis.model.scripted_cluster import (
+    BEGAN_MS,
+    NAMES,
+    all_up,
+    answered,
+    silent,
+    view_after,
+)
+
+NOW_MS = BEGAN_MS + 2000
+
+
+def telling(node: str, **said: Any) -> NodeAnswered:
+    usual: dict[str, Any] = {"epoch": 2, "phase": "pending", "pending": True, "uuid": "", "keys": 0}
+    members = dict.fromkeys(NAMES, "")
+    changes = ChangesAnswer(members=members, **{**usual, **said})
+    return replace(answered(node, NOW_MS), changes=changes)
+
+
+def test_what_moves_is_told_until_the_change_is_through() -> None:
+    old = {"owned": 40, "keys": 400}
+    gainer = telling("n5", gained=30, gaining=2, lacking=(7, 9), since_ms=2000)
+    view = view_after(*all_up(), telling("n1", **old), gainer)
+    moves = moves_in(view)
+    assert moves is not None
+    assert moves.partitions == {7, 9}
+    assert moves.keys_left == 20
+
+    scene = Scene(view, now_ms=NOW_MS, kind=FeedKind.LIVE)
+    assert "moving 20 keys, 1s left" in header_text(scene, 160).plain
+    assert "moving 1s" in header_text(scene, 80).plain
+    for arrived, words in ((19, "moving 1 key, 1s left"), (20, "moving 2 partitions")):
+        told = telling("n5", gained=30, gaining=2, lacking=(7, 9), arrived=arrived, since_ms=2000)
+        later = dataclasses.replace(scene, view=reduce(view, replace(told, at_ms=NOW_MS + 1)))
+        assert words in header_text(later, 160).plain
+
+    assert reduce(view, silent("n5", NOW_MS + 1)).changes.keys() == {"n1"}
+    for name in ("n1", "n5"):
+        view = reduce(view, answered(name, NOW_MS + 1000))
+    assert moves_in(view) is None
