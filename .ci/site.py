@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import kvctl
-from kvctl.cli.command_table import SECTIONS
+from kvctl.cli.registry import SECTIONS
 from kvctl.client import Batch, Client
 
 ROOT = Path(__file__).parents[1]
@@ -54,7 +54,7 @@ PAGES = {
     "changes.md": ".github/CHANGELOG.md",
 }
 _LINK = re.compile(r"(!?)\[([^]]*)\]\((?!https?:|#)([^)]*)\)")
-_MANUAL = "kvctl/cli/manual/topics"
+_MANUAL = "kvctl/manual/topics"
 
 
 def run_kvctl(*words: str) -> str:

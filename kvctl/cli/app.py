@@ -9,11 +9,11 @@ import os
 import sys
 from collections.abc import Sequence
 
-from kvctl.cli.command_table import ALIASES, COMMANDS
-from kvctl.cli.failures import report
-from kvctl.cli.habits import hint_for_command, hint_for_subcommand
-from kvctl.cli.invocation import Command, GlobalOptions, commands_in, fields_of, take_options
+from kvctl.cli.context import Command, GlobalOptions, commands_in, fields_of, take_options
+from kvctl.cli.error_handler import report
 from kvctl.cli.parameters import Given
+from kvctl.cli.registry import ALIASES, COMMANDS
+from kvctl.cli.suggestions import hint_for_command, hint_for_subcommand
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import ReaderGoneError, print_error_lines

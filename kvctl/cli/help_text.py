@@ -5,9 +5,9 @@ Only `kvctl --help` lists the global options. Every other help text points to it
 
 from __future__ import annotations
 
-from kvctl.cli.command_table import COMMANDS, SECTIONS
-from kvctl.cli.invocation import Command, GlobalOptions, commands_in, fields_of
-from kvctl.cli.typed_line import typer_command, written_help
+from kvctl.cli.context import Command, GlobalOptions, commands_in, fields_of
+from kvctl.cli.registry import COMMANDS, SECTIONS
+from kvctl.cli.typer_adapter import typer_command, written_help
 
 _ABOUT = "Run, inspect and break a leaderless, Dynamo-style key-value store on your own machine."
 _ROOT_TEXTS = {

@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-_TOPICS = Path(__file__).parents[1] / "cli" / "manual" / "topics"
+_TOPICS = Path(__file__).parent / "topics"
 _COMMENT = re.compile(r"^<!-- .+ -->\n+", re.MULTILINE)
 """Around a table that is made from the code."""
 
 
 def page_files() -> dict[str, Path]:
     """Name of each topic → its file, in the order of the names."""
-    return {file.stem: file for file in sorted(_TOPICS.glob("*/*.md"), key=lambda file: file.stem)}
+    return {file.stem: file for file in sorted(_TOPICS.glob("*.md"), key=lambda file: file.stem)}
 
 
 def page_text(name: str) -> str:

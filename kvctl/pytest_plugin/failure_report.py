@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 
-from kvctl.cli.commands.experiment.faults import COLUMNS
-from kvctl.cli.commands.observe.logs import format_event
+from kvctl.cli.commands.faults import COLUMNS
+from kvctl.cli.commands.logs import format_event
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult
 from kvctl.cluster.manager import Cluster

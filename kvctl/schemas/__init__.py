@@ -1,6 +1,6 @@
 """The JSON that commands print, as typed Structs: the contract with scripts.
 
-`kvctl schema` prints the JSON Schemas that `kvctl.cli.manual.schemas` makes from them. Fields may
+`kvctl schema` prints the JSON Schemas that `kvctl.cli.commands.schema` makes from them. Fields may
 be added, never renamed. One file for each subject:
 
 * `data`: keys, their versions, `load` and `dump`; lines of events and logs.

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kvctl.cli.app import find
-from kvctl.cli.command_table import COMMANDS
-from kvctl.cli.invocation import all_commands
+from kvctl.cli.context import all_commands
+from kvctl.cli.registry import COMMANDS
 from kvctl.text.command_hints import QUOTED
 from kvctl_node.errors import InvalidRequestError
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.cli.manual.schemas import SCHEMAS, schema_of
+from kvctl.cli.commands.schema import SCHEMAS, schema_of
 from kvctl.cluster.manager import Cluster
 from kvctl.cluster.monitoring.models import NODE_STATES
 from tests.cli.cli_run import Command

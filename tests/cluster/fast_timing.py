@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from kvctl.cli.demos.stage import faster
 from kvctl.cluster.config.up_options import UpOptions, new_config
+from kvctl.demos.fixture import faster
 from kvctl_node.config import ClusterConfig
 
 

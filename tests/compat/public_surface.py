@@ -19,11 +19,11 @@ from unittest import mock
 import msgspec
 
 import kvctl.pytest_plugin
-from kvctl.cli.command_table import ALIASES
-from kvctl.cli.demos.library import scenario_names
-from kvctl.cli.demos.scenario import Scenario
-from kvctl.cli.invocation import GlobalOptions, all_commands, fields_of
-from kvctl.cli.manual.schemas import SCHEMAS, schema_of
+from kvctl.cli.commands.schema import SCHEMAS, schema_of
+from kvctl.cli.context import GlobalOptions, all_commands, fields_of
+from kvctl.cli.registry import ALIASES
+from kvctl.demos.library import scenario_names
+from kvctl.demos.scenario import Scenario
 from kvctl.errors import ExitCode
 from kvctl.lab.assertions.metrics import MEASURES
 from kvctl.lab.steps.grammar import STEPS

@@ -12,8 +12,8 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kvctl.analysis.feeds.replay import read_recording
-from kvctl.cli.demos.scenario import Scenario, load_scenario
 from kvctl.cluster.state.lock import read_holder
+from kvctl.demos.scenario import Scenario, load_scenario
 from kvctl.transfer.jsonl import parse_record
 from kvctl_node.causality.context_token import decode_token, encode_token
 from kvctl_node.causality.recent_requests import decode_recent

@@ -18,7 +18,7 @@ from tests.unit.manual.generated import with_tables
 ROOT = Path(__file__).parents[3]
 README = "README"
 PAGES = {README: ROOT / "README.md"} | {
-    path.stem: path for path in sorted((ROOT / "kvctl/cli/manual/topics").glob("*/*.md"))
+    path.stem: path for path in sorted((ROOT / "kvctl/manual/topics").glob("*.md"))
 }
 
 

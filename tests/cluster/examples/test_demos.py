@@ -1,6 +1,6 @@
 """Demos on real processes: they hold, and leave nothing behind.
 
-Every demo holds in the lab (`tests/unit/demos/test_demos_in_the_lab.py`). These together run the
+Every demo holds in the lab (`tests/unit/demos/test_lab_backend.py`). These together run the
 commands that no page of the manual shows on real nodes.
 """
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kvctl.cli.commands.observe.watch import ChangeFeed, parse_position
+from kvctl.cli.commands.watch import ChangeFeed, parse_position
 from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import InvalidRequestError

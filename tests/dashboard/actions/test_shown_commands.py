@@ -18,9 +18,9 @@ from textual.widgets import Input
 from kvctl.analysis.model.observation import KeyConflict, VersionSeen
 from kvctl.analysis.partition_plan import whole
 from kvctl.cli.app import find
-from kvctl.cli.command_table import COMMANDS as CLI_COMMANDS
-from kvctl.cli.invocation import Command
+from kvctl.cli.context import Command
 from kvctl.cli.parameters import Given
+from kvctl.cli.registry import COMMANDS as CLI_COMMANDS
 from kvctl.dashboard.actions import resolve
 from kvctl.dashboard.actions.action import Action
 from kvctl.dashboard.actions.commands import COMMANDS, meaning

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvctl.analysis.key_history import sentence_of, told, writes_in
-from kvctl.cli.commands.observe.logs import is_about
+from kvctl.cli.commands.logs import is_about
 from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox

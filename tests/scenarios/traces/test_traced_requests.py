@@ -7,7 +7,7 @@ import pytest
 from google.protobuf.json_format import Parse
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from kvctl.cli.commands.data.request_trace import SILENT, spans_from
+from kvctl.cli.render.trace import SILENT, spans_from
 from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.protocol.client_messages import (
     ClientGet,

@@ -12,14 +12,14 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cli.app import main
-from kvctl.cli.demos import performance
-from kvctl.cli.demos.claims.check import CheckResult, Verdict
-from kvctl.cli.demos.command import CommandResult, run_here
-from kvctl.cli.demos.rendering import transcript
-from kvctl.cli.demos.runner import Result, Runner
-from kvctl.cli.demos.scenario import Scenario, parse_scenario
-from kvctl.cli.demos.stage import Stage, home_set_to, standing_stage
-from kvctl.cli.demos.telling.narrator import Narrator
+from kvctl.demos import play
+from kvctl.demos.assertions import CheckResult, Verdict
+from kvctl.demos.console_reporter import Narrator
+from kvctl.demos.executor import CommandResult, run_here
+from kvctl.demos.fixture import Stage, home_set_to, standing_stage
+from kvctl.demos.rendering import transcript
+from kvctl.demos.runner import Result, Runner
+from kvctl.demos.scenario import Scenario, parse_scenario
 from kvctl.errors import ClusterNotFoundError, ContradictionError
 from kvctl.terminal.output import Output, OutputFormat
 from kvctl.text.escaping import command, printable
@@ -71,7 +71,7 @@ def test_a_scenario_that_destroys_something_is_not_played_on_a_standing_cluster(
         name = "mine"
 
     config = parse_scenario(text.format("", 3, "sloppy"), source="s").cluster.to_config()
-    monkeypatch.setattr("kvctl.cli.demos.stage.open_cluster", lambda name: (Directory, config))
+    monkeypatch.setattr("kvctl.demos.fixture.open_cluster", lambda name: (Directory, config))
     fits = parse_scenario(text.format("keys=['k']", 3, "sloppy"), source="s")
     stage = standing_stage(fits, "mine")
     assert stage.lives_on
@@ -103,14 +103,14 @@ def test_a_command_gets_its_cluster_without_an_option_that_hints_would_repeat(
         sys.stdout.write(f"{os.environ['KVCTL_CLUSTER']} {'mine' in arguments}")
         return 0
 
-    monkeypatch.setattr("kvctl.cli.demos.command.main", echo)
+    monkeypatch.setattr("kvctl.demos.executor.main", echo)
     assert run_here("mine", ["get", "k"], b"").stdout == b"mine False"
     assert run_here("mine", ["check"], b"").stdout == b"mine True", "or it starts its own"
     assert "KVCTL_CLUSTER" not in os.environ
 
 
 def test_an_interrupted_command_interrupts_the_play(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kvctl.cli.demos.command.main", lambda arguments: 130)
+    monkeypatch.setattr("kvctl.demos.executor.main", lambda arguments: 130)
     with pytest.raises(KeyboardInterrupt):
         run_here("c", ["ls"], b"")
 
@@ -137,8 +137,8 @@ def test_a_play_that_fails_says_so_in_its_exit_code_and_tidies_up_what_lives_on(
 ) -> None:
     execute = Mock(side_effect=[answer, CommandResult(0, b"", "")])
     stage = Mock(return_value=Stage("mine", {}, [], lives_on=True))
-    monkeypatch.setattr(performance, "run_here", execute)
-    monkeypatch.setattr(performance, "standing_stage", stage)
+    monkeypatch.setattr(play, "run_here", execute)
+    monkeypatch.setattr(play, "standing_stage", stage)
     file = tmp_path / "mine.toml"
     step = f"[[step]]\nrun='kvctl put a b -o json'\n{checks}"
     file.write_text(f"title='t'\n{step}\n[[finally]]\nrun='kvctl heal'\n")

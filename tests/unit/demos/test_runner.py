@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from kvctl.cli.demos.claims.check import Verdict
-from kvctl.cli.demos.command import CommandResult
-from kvctl.cli.demos.runner import Audience, Result, Runner
-from kvctl.cli.demos.scenario import parse_scenario
+from kvctl.demos.assertions import Verdict
+from kvctl.demos.executor import CommandResult
+from kvctl.demos.runner import Audience, Result, Runner
+from kvctl.demos.scenario import parse_scenario
 
 READ = """
 title = "t"

@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cli.demos.claims.variables import Variables, names_in
-from kvctl.cli.demos.library import scenario_names, scenario_text, shipped_scenario
-from kvctl.cli.demos.scenario import (
+from kvctl.demos.fixture import faster
+from kvctl.demos.library import scenario_names, scenario_text, shipped_scenario
+from kvctl.demos.scenario import (
     SCENARIO_BYTES_MAX,
     STEPS_MAX,
     ScenarioError,
     load_scenario,
     parse_scenario,
 )
-from kvctl.cli.demos.stage import faster
+from kvctl.demos.variables import Variables, names_in
 from kvctl.errors import exit_code_of
 from kvctl_node.config import TimingConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError

@@ -20,14 +20,13 @@ import msgspec
 from msgspec import inspect as types
 
 from kvctl.check.guarantees import GUARANTEES
-from kvctl.cli.command_table import COMMANDS
-from kvctl.cli.demos.claims.check import Check
-from kvctl.cli.demos.scenario import Lines, Scenario, ScenarioCluster, Step
-from kvctl.cli.manual.manual import topics
-from kvctl.cli.manual.schemas import SCHEMAS, structs_within
+from kvctl.cli.commands.schema import SCHEMAS, structs_within
+from kvctl.cli.registry import COMMANDS
 from kvctl.cluster.config.diff import APPLIED_AT_START
 from kvctl.cluster.config.explain import explain, explain_levels
 from kvctl.cluster.config.up_options import UpOptions, new_config
+from kvctl.demos.assertions import Check
+from kvctl.demos.scenario import Lines, Scenario, ScenarioCluster, Step
 from kvctl.errors import ExitCode
 from kvctl.gateway.dispatch import COMMANDS as REDIS_COMMANDS
 from kvctl.gateway.dispatch import REASONS
@@ -35,6 +34,7 @@ from kvctl.harness.workloads import WORKLOADS
 from kvctl.lab.assertions.metrics import MEASURES
 from kvctl.lab.examples import EXAMPLES, summary_of
 from kvctl.lab.steps.grammar import STEPS
+from kvctl.manual.catalog import topics
 from kvctl.manual.pages import page_files
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl.schemas.base import class_definition, fields_of

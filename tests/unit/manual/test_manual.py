@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cli.command_table import COMMANDS
-from kvctl.cli.manual.help import man_page
-from kvctl.cli.manual.manual import (
+from kvctl.cli.commands.help import man_page
+from kvctl.cli.registry import COMMANDS
+from kvctl.dashboard.keymap import GLOBAL_KEYS
+from kvctl.manual.catalog import (
     PAGE_ALIASES,
     definition_text,
     find_term,
@@ -17,11 +18,10 @@ from kvctl.cli.manual.manual import (
     topic_text,
     topics,
 )
-from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl_node.errors import InvalidRequestError
 from tests.unit.manual.generated import ROOT, SECTIONS, with_tables
 
-PAGES = [ROOT / "README.md", *sorted((ROOT / "kvctl/cli/manual/topics").glob("*/*.md"))]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "kvctl/manual/topics").glob("*.md"))]
 
 
 @pytest.mark.parametrize("path", PAGES, ids=lambda path: path.stem)

@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from kvctl.cli.commands.data.records.comparison import KEPT_AT_ONCE, Comparison
+from kvctl.cli.commands.load_verify import KEPT_AT_ONCE, Comparison
 from kvctl.client import Client
 from kvctl.stores import client_adapter
 from kvctl.stores.client_adapter import StoreClient

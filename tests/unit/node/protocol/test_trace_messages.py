@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.cli.manual.manual import topic_text
+from kvctl.manual.catalog import topic_text
 from kvctl_node.requests.traces.observer import is_sampled
 
 

@@ -1,0 +1,101 @@
+"""Servers that come and go by themselves, as the load asks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated
+
+import msgspec
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.parameters import Between
+from kvctl.cluster.state.autoscale import AutoscaleDocument
+from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.durations import format_duration
+
+
+@command("on")
+def on(
+    run: Invocation,
+    *,
+    min: Annotated[int | None, "Minimum number of nodes.", Between(1)] = None,
+    max: Annotated[int | None, "Maximum number of nodes.", Between(1)] = None,
+    high: Annotated[
+        int | None, "PERCENT", "Load threshold for adding a node, when exceeded for one minute."
+    ] = None,
+    low: Annotated[
+        int | None, "PERCENT", "Load threshold for removing a node, after five minutes below it."
+    ] = None,
+    dry_run: Annotated[bool, "Report scaling decisions without adding or removing nodes."] = False,
+) -> None:
+    """Enable autoscaling, which adds or removes one node at a time based on load.
+
+    Options that you omit keep their current values. The autoscaler only removes nodes that it
+    added.
+
+    Examples:
+      kvctl autoscale on --min 3 --max 8    keep between three and eight nodes
+      kvctl autoscale on --dry-run          report decisions without acting on them
+    """
+    given = {"min": min, "max": max, "high": high, "low": low}
+    wanted = {name: value for name, value in given.items() if value is not None}
+    run.cluster().set_autoscale(enabled=True, dry_run=dry_run, **wanted)
+    if not run.out.is_silent:
+        status(run)
+
+
+@command("off")
+def off(run: Invocation) -> None:
+    """Disable autoscaling and keep the current nodes.
+
+    Examples:
+      kvctl autoscale off
+    """
+    run.cluster().set_autoscale(enabled=False)
+    run.out.told("autoscaling is off; the current nodes stay in the cluster")
+
+
+@command("status")
+def status(run: Invocation) -> None:
+    """Show the current load and anything that blocks scaling.
+
+    Examples:
+      kvctl autoscale status
+    """
+    document = run.cluster().autoscaling()
+    if run.out.format is OutputFormat.TABLE:
+        for sentence in _sentences(document):
+            run.out.sentence(run.shown(sentence))
+        return
+    fields = msgspec.structs.asdict(document)
+    rows = [(name, _text(value)) for name, value in fields.items()]
+    run.out.result(document, Table(("AUTOSCALING", ""), rows))
+
+
+def _sentences(state: AutoscaleDocument) -> Iterator[str]:
+    """What a person wants to know: whether it is on, what it does, and why it does not."""
+    if not state.enabled:
+        yield "autoscaling is off; run `kvctl autoscale on` to enable it"
+        return
+    yield (
+        f"autoscaling is on: {state.min} to {state.max} nodes, scale out above {state.high}% "
+        f"load, scale in below {state.low}%"
+    )
+    if state.dry_run:
+        yield "dry run: scaling decisions are reported but not applied"
+    if not state.running:
+        yield "the autoscaler process is not running; run `kvctl up` to restart it"
+    if state.added:
+        yield f"nodes added by the autoscaler: {', '.join(state.added)}"
+    if state.age_ms is None:
+        yield "the autoscaler has not sampled the load yet"
+        return
+    yield f"last sample ({format_duration(round(state.age_ms / 1000))} ago): {state.why}"
+    if state.blocked:
+        yield f"scaling is blocked: {'; '.join(state.blocked)}"
+
+
+def _text(value: object) -> str:
+    if isinstance(value, tuple):
+        return "; ".join(value) or "-"
+    return "-" if value in ("", None) else str(value)

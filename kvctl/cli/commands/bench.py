@@ -1,0 +1,123 @@
+"""`kvctl bench`: measure a cluster, verify every answer, and compare with a bare echo."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+from msgspec import Struct
+from msgspec.structs import asdict
+
+from kvctl.bench.runner import BenchReport, remove_keys, run_bench
+from kvctl.bench.worker import WorkerOrder
+from kvctl.bench.workload import WorkloadOptions
+from kvctl.cli.commands.load_target import connect
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import At, ReadQuorum, Target, WriteQuorum
+from kvctl.cli.parameters import Between, Seconds
+from kvctl.errors import ExitCode
+from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.plural import counted
+from kvctl_node.errors import InvalidRequestError
+
+KEYS_LEFT = "the benchmark keys are still in the store; run `kvctl bench --cleanup` to delete them"
+
+
+class Measured(Struct, frozen=True):
+    """What is measured, and how long."""
+
+    workload: Annotated[
+        Literal["put", "get", "mixed"],
+        "Request mix. put: writes only. get: reads only. mixed: alternating reads and writes.",
+    ] = "put"
+    put_kind: Annotated[
+        Literal["overwrite", "blind"],
+        "--put",
+        "Type of write. overwrite: replace existing keys. blind: write new keys without a causal "
+        "context.",
+    ] = "overwrite"
+    in_flight: Annotated[
+        int,
+        "D",
+        "Concurrent requests per client (default: 256 across all clients).",
+        Between(1, 4096),
+    ] = 0
+    seconds: Annotated[Seconds, "--time", "Duration of the measurement."] = Seconds(10)
+    value_bytes: Annotated[int, "--value-size", "B", "Value size in bytes.", Between(0)] = 100
+    keys: Annotated[int, "K", "Number of distinct keys per client.", Between(1)] = 10_000
+
+
+@command("bench", goes_on=True)
+def bench(
+    run: Invocation,
+    *,
+    what: Measured,
+    clients: Annotated[int, "C", "Number of client processes.", Between(1, 256)] = 1,
+    yardstick: Annotated[
+        bool, "Also measure a TCP echo between two local processes as a baseline."
+    ] = False,
+    keep: Annotated[
+        bool, "Keep the benchmark keys instead of deleting them after the run."
+    ] = False,
+    cleanup: Annotated[bool, "Delete the keys left by earlier benchmarks, then exit."] = False,
+    target: Target = "",
+    r: ReadQuorum = None,
+    w: WriteQuorum = None,
+    at: At,
+) -> ExitCode:
+    """Measure throughput and latency, verifying every read.
+
+    The benchmark is closed-loop: each client keeps a fixed number of requests in flight. Every
+    response is verified. An incorrect or stale value counts as an error, and the command then exits
+    with code 1. Press Ctrl-C to stop early and print the results so far.
+
+    Examples:
+      kvctl bench                                    write for 10 seconds
+      kvctl bench --workload get --time 5s
+      kvctl bench --clients 2 --in-flight 128 --yardstick -o json
+      kvctl bench --cleanup                          delete keys left by earlier runs
+      kvctl bench --target redis://localhost:6379    run the same load against Redis
+    """
+    if not target and (r, w) != (None, None):
+        raise InvalidRequestError(
+            "-r and -w require --target",
+            hint="to change the quorums of a kvctl cluster, use `kvctl config set r=2`",
+        )
+    if cleanup:
+        with connect(run, target, at) as client:
+            removed = remove_keys(client)
+        if run.out.format is OutputFormat.TABLE and run.out.is_terminal:
+            run.out.note(_deleted(removed))
+        else:
+            run.out.done({"removed": removed}, Table((">REMOVED",), [(str(removed),)]))
+        return ExitCode.DONE
+    options, cluster = WorkloadOptions(**asdict(what)), "" if target else run.open_cluster()[0].name
+    order = WorkerOrder(options, cluster, target, run.request_timeout_s, at.dc, at.level, r, w)
+    return _tell(run, run_bench(order, clients=clients, yardstick=yardstick, keep=keep))
+
+
+def _tell(run: Invocation, report: BenchReport) -> ExitCode:
+    """Print the figures, and then raise what has ended the run early."""
+    figures = report.to_json()
+    rows = [(name, _figure(value)) for name, value in figures.items() if value is not None]
+    run.out.result(figures, Table(("METRIC", ">VALUE"), rows))
+    for sample in report.error_samples:
+        run.out.warn(sample)
+    if report.interrupted:
+        run.out.note(f"interrupted; {KEYS_LEFT}")
+        raise KeyboardInterrupt
+    if report.failure is not None:
+        run.out.note(KEYS_LEFT)
+        raise report.failure
+    if report.removed:
+        run.out.told(_deleted(report.removed))
+    return ExitCode.NO if report.errors else ExitCode.DONE
+
+
+def _deleted(keys: int) -> str:
+    return f"deleted {counted(keys, 'benchmark key')}" if keys else "no benchmark keys to delete"
+
+
+def _figure(value: Any) -> str:
+    if isinstance(value, float):
+        return f"{value:,.0f}" if value >= 1000 else f"{value:.3g}"
+    return f"{value:,}" if isinstance(value, int) else str(value)

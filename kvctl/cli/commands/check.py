@@ -1,0 +1,356 @@
+"""`kvctl check`: put a store to the test, and say whether it kept its promises.
+
+The exit code is the verdict: 0 valid, 1 invalid, 7 unknown. Ctrl-c ends the load, and the verdict
+still follows; a second ctrl-c ends the check.
+"""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable, Sequence
+from operator import itemgetter
+from pathlib import Path
+from random import SystemRandom
+from shlex import quote
+from types import FrameType
+from typing import Annotated
+
+from msgspec import Struct
+from msgspec.structs import asdict
+
+from kvctl.check import History, Result, Verdict
+from kvctl.check import check as judge
+from kvctl.check.guarantees import GUARANTEES
+from kvctl.check.verdict import result_labels, summary_lines, tolerated_note
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import (
+    Level,
+    Mode,
+    ReadQuorum,
+    Target,
+    WriteQuorum,
+    among,
+    refuse_file,
+    refuse_together,
+)
+from kvctl.cli.parameters import Between, Names, Seconds
+from kvctl.errors import ExitCode
+from kvctl.harness.artifacts import RunDirectory
+from kvctl.harness.options import USUAL_NODES, Plan
+from kvctl.harness.phases import Moment
+from kvctl.harness.runner import run_check
+from kvctl.harness.workloads import WORKLOADS, workload_named
+from kvctl.stores.fault_schedule import FAULT_WORDS, fault_kinds
+from kvctl.terminal.output import Columns, OutputFormat, Table
+from kvctl.terminal.progress import Progress
+from kvctl.terminal.streams import open_stdin
+from kvctl_node.errors import InvalidRequestError
+
+COUNT_EVERY_S = 2.0
+"""Counting violations takes some of the time that clients have."""
+CODES = {
+    Result.VALID: ExitCode.DONE,
+    Result.INVALID: ExitCode.NO,
+    Result.UNKNOWN: ExitCode.UNDECIDED,
+}
+STDIN = Path("-")
+DEFAULT_WORKLOAD = "register"
+DEFAULT_FAULTS = ("kill", "partition")
+"""For a cluster of its own; one that others may use is left whole unless faults are asked for."""
+
+
+class NewRun(Struct, frozen=True):
+    """What a new run is told. A recorded one has its own."""
+
+    faults: Annotated[
+        Names,
+        "LIST",
+        "Faults to inject: kill, pause, restart, partition, link, clock, disk, topology, or none "
+        "(default: kill,partition, or none with -c or --target).",
+        among(FAULT_WORDS),
+    ] = ()
+    nodes: Annotated[
+        int, "-n", "--nodes", "Number of nodes in the temporary cluster.", Between(1, 64)
+    ] = USUAL_NODES
+    mode: Annotated[
+        Mode | None,
+        "Quorum mode. sloppy: fallback nodes count toward R and W. strict: only primary replicas "
+        "do.",
+    ] = None
+    r: ReadQuorum = None
+    w: WriteQuorum = None
+    clients: Annotated[int, "C", "Number of concurrent clients.", Between(1, 256)] = 8
+    rate_hz: Annotated[
+        float, "--rate", "HZ", "Maximum operations per second across all clients.", Between(0)
+    ] = 0.0
+    own_keys: Annotated[bool, "Give each client its own key, so that no two clients share one."] = (
+        False
+    )
+    seconds: Annotated[Seconds, "--time", "Duration of the workload."] = Seconds(60)
+    seed: Annotated[int | None, "S", "Random seed for the workload and the fault schedule."] = None
+    target: Target = ""
+    level: Annotated[
+        Level | None,
+        "Consistency level for a Cassandra --target, instead of -r and -w. local: LOCAL_QUORUM. "
+        "quorum: QUORUM. each: EACH_QUORUM.",
+    ] = None
+
+
+@command("check", goes_on=True)
+def check(
+    run: Invocation,
+    workload: Annotated[
+        str | None,
+        "[WORKLOAD]",
+        "Workload to run: register, recreate, siblings, set, cart, counter or append "
+        "(default: register).",
+        among(WORKLOADS),
+    ] = None,
+    *,
+    new: NewRun,
+    demand: Annotated[
+        Names,
+        "LIST",
+        "Guarantees required for a valid verdict (default: all that the store offers).",
+        among(GUARANTEES),
+    ] = (),
+    out: Annotated[
+        Path | None, "DIR", "Directory for the history, verdict and HTML report."
+    ] = None,
+    edn: Annotated[bool, "Also write the history as EDN for Jepsen's tools."] = False,
+    replay: Annotated[
+        Path | None, "DIR", "Repeat the run saved in DIR with the same seed and options."
+    ] = None,
+    analyse: Annotated[
+        Path | None, "DIR", "Recheck the history saved in DIR without running a workload."
+    ] = None,
+    import_: Annotated[
+        Path | None, "JSON or EDN history file to check, or - for standard input."
+    ] = None,
+) -> ExitCode:
+    """Test a store's consistency guarantees under injected faults.
+
+    Runs concurrent clients while injecting faults, records every operation, and checks the history
+    against the guarantees that the store offers. The test runs on a temporary cluster unless you
+    pass -c or --target. The exit code is 0 if all required guarantees held, 1 if one was violated,
+    and 7 if the run was inconclusive. Press Ctrl-C to stop the workload early and get a verdict.
+
+    Examples:
+      kvctl check                                        inject node kills and network partitions
+      kvctl check set --faults kill,pause,link --time 5m --out run1
+      kvctl check register --mode strict --faults none   check for stale reads
+      kvctl check --target etcd://localhost:2379         run the same test against etcd
+      kvctl check --target cassandra://localhost -r 1 -w 1
+      kvctl check --replay run1                          repeat a run with the same seed
+      kvctl check --analyse run1                         recheck a saved history
+      kvctl check append --import history.edn --out r2   check a Jepsen history
+    """
+    refuse_together(replay=replay, analyse=analyse, import_=import_)
+    if edn and out is None and analyse is None:
+        raise InvalidRequestError("--edn requires --out DIR")
+    if out is not None:
+        refuse_file(out, "pass a directory to --out; kvctl creates it if necessary")
+    for recorded in filter(None, (replay, analyse)):
+        refuse_file(recorded, "pass a directory created by `kvctl check --out`")
+    if any((replay, analyse, import_)) and (new != NewRun() or (replay and (workload or demand))):
+        raise InvalidRequestError(
+            "cannot change the workload, faults or other settings of a recorded run",
+            hint="remove the extra options, or start a new run without --replay, --analyse "
+            "or --import",
+        )
+    if analyse is not None or import_ is not None:
+        return _judge_recorded(run, analyse, import_, workload, demand, out, edn=edn)
+    plan = RunDirectory(replay).plan() if replay else _planned(run, new, workload, demand)
+    return _run(run, plan, out, edn=edn)
+
+
+def _planned(run: Invocation, new: NewRun, workload: str | None, demand: tuple[str, ...]) -> Plan:
+    """Raises `InvalidRequestError` if the options contradict each other."""
+    cluster, target = run.options.cluster, new.target
+    if cluster is not None and target:
+        raise InvalidRequestError("-c and --target cannot be used together")
+    has_own = cluster is None and not target
+    if not has_own and (new.nodes, new.mode) != (USUAL_NODES, None):
+        raise InvalidRequestError("--nodes and --mode cannot be used with -c or --target")
+    if cluster is not None and (new.r, new.w) != (None, None):
+        raise InvalidRequestError(
+            "-r and -w cannot be used with -c",
+            hint="to change the quorums of a running cluster, use `kvctl config set r=2`",
+        )
+    if not target and new.level is not None:
+        raise InvalidRequestError("--level requires --target")
+    chosen = {
+        "workload": workload or DEFAULT_WORKLOAD,
+        "seed": SystemRandom().getrandbits(32) if new.seed is None else new.seed,
+        "faults": fault_kinds(new.faults or (DEFAULT_FAULTS if has_own else ())),
+    }
+    return Plan(**asdict(new) | chosen, demand=demand)
+
+
+def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCode:
+    run.out.note(str(plan))
+    progress = Progress("check", total=plan.seconds, wanted=not run.out.quiet)
+
+    def on_moment(moment: Moment, count_violations: Callable[[], int]) -> None:
+        if progress.is_due(COUNT_EVERY_S):
+            progress.show(
+                f"{moment.phase}, {moment.left_s:.0f} s left | {moment.operations:,} operations | "
+                f"active faults: {', '.join(moment.faults) or 'none'}; hits: {moment.hits:,} | "
+                f"violations: {count_violations()}",
+                plan.seconds - moment.left_s,
+            )
+
+    with FirstInterrupt() as interrupt:
+        with progress:
+            progress.show("starting a cluster", 0)
+            checked = run_check(
+                plan,
+                cluster=run.options.cluster,
+                out=out,
+                on_moment=on_moment,
+                is_load_over=interrupt.ends_load,
+                on_warning=run.out.warn,
+            )
+        # The verdict first: neither a full disk nor an interrupt can take it away then.
+        code = tell_verdict(run, checked.verdict, plan.demand)
+        if checked.directory is not None:
+            checked.keep_history()
+            path = quote(str(checked.directory.path))
+            on_cluster = f" -c {run.options.cluster}" if run.options.cluster else ""
+            commands = (f"kvctl check --replay {path}{on_cluster}", plan.command + on_cluster)
+            directory, history = checked.directory, checked.history
+            keep_files(run, directory, history, checked.verdict, str(plan), commands)
+            if edn:
+                directory.keep_edn(history)
+    return code
+
+
+class FirstInterrupt:
+    """A context manager in which one interrupt is not raised, once the load has begun.
+
+    One that comes while there is nothing to judge yet is raised, and so is the second one.
+    """
+
+    def __init__(self) -> None:
+        self._has_begun = False
+        self._came = False
+        # Whoever started this may have it ignore interrupts; then it goes on ignoring them.
+        self._is_heard = signal.getsignal(signal.SIGINT) is signal.default_int_handler
+
+    def __enter__(self) -> FirstInterrupt:
+        if self._is_heard:
+            signal.signal(signal.SIGINT, self._on_interrupt)
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        if self._is_heard:
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+
+    def ends_load(self) -> bool:
+        """Whether it came. A run asks this again and again, from the beginning of its load on."""
+        self._has_begun = True
+        return self._came
+
+    def _on_interrupt(self, number: int, frame: FrameType | None) -> None:
+        if self._came or not self._has_begun:
+            raise KeyboardInterrupt
+        self._came = True
+
+
+# ------------------------------------------------------------------ what there is a history of
+
+
+def _judge_recorded(
+    run: Invocation,
+    of_run: Path | None,
+    file: Path | None,
+    workload: str | None,
+    demand: tuple[str, ...],
+    out: Path | None,
+    *,
+    edn: bool,
+) -> ExitCode:
+    """Judge the history `of_run`, or one in a `file` that anybody recorded.
+
+    That of a run is judged by what the run was measured by, unless told otherwise, and the files
+    beside it are renewed. With a demand its verdict and its report stay as they are.
+    """
+    kept: RunDirectory | None = None
+    promised: Sequence[str] = demand
+    if of_run is not None:
+        kept = RunDirectory(of_run)
+        plan, file = kept.plan(), kept.history_path
+        workload, promised = workload or plan.workload, demand or kept.promised()
+        title, commands = str(plan), [f"kvctl check --replay {quote(str(of_run))}", plan.command]
+    else:
+        assert file is not None
+        workload = workload or DEFAULT_WORKLOAD
+        source = "standard input" if file == STDIN else file.name
+        title = f"{workload} workload, imported from {source}"
+        # The report's command must work later, when the piped input is gone.
+        saved = RunDirectory(out).history_path if file == STDIN and out is not None else file
+        demanded = f" --demand {','.join(demand)}" if demand else ""
+        commands = [f"kvctl check {workload} --import {quote(str(saved))}{demanded}"]
+    history = _read_history(file)
+    verdict = judge(history, workload_named(workload).model, promised=promised or None)
+    code = tell_verdict(run, verdict, demand)
+    if out is not None:
+        kept = RunDirectory(out)
+        kept.make(None)
+        kept.keep_history(history)
+    if kept is not None and (out is not None or not demand):
+        keep_files(run, kept, history, verdict, title, commands)
+    if kept is not None and edn:
+        kept.keep_edn(history)
+    return code
+
+
+def _read_history(file: Path) -> History:
+    if file != STDIN:
+        return History.read(file)
+    stream = open_stdin(
+        "cannot read the history: standard input is a terminal",
+        "pipe a history into the command, or pass a file to --import",
+    )
+    return History.parse(stream.read())
+
+
+def tell_verdict(run: Invocation, verdict: Verdict, demand: Sequence[str]) -> ExitCode:
+    """Print it; returns the exit code that says the same."""
+    document = verdict.to_json()
+    is_table = run.out.format is OutputFormat.TABLE
+    labels = result_labels(verdict)
+    columns: Columns = {
+        "GUARANTEE": itemgetter("name"),
+        "REQUIRED": lambda one: "yes" if one["promised"] else "no",
+        "RESULT": lambda one: labels[one["name"]] if is_table else one["result"],
+        ">CHECKED": lambda one: f"{one['looked_at']:,}",
+        ">VIOLATIONS": lambda one: f"{one['violations']:,}",
+    }
+    run.out.result(document, Table.of(document["guarantees"], columns))
+    if note := tolerated_note(verdict):
+        run.out.told(f"note: {note}")
+    for line in summary_lines(verdict):
+        run.out.note(line)
+    for name in demand:
+        if name not in verdict.promised:
+            run.out.warn(f"{name} was not checked: it does not apply to this workload")
+    return CODES[verdict.result]
+
+
+def keep_files(
+    run: Invocation,
+    directory: RunDirectory,
+    history: History,
+    verdict: Verdict,
+    title: str,
+    commands: Sequence[str],
+) -> None:
+    """Write what belongs beside a history."""
+    if directory.keep_verdict(history, verdict, title=title, commands=commands):
+        run.out.note(f"wrote the report to {directory.report_path}")
+    else:
+        run.out.note(
+            f"saved the history in {directory.path}; "
+            "run `pip install jinja2 matplotlib` to enable HTML reports"
+        )

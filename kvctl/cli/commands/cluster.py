@@ -1,0 +1,266 @@
+"""Whole clusters: up, down, ls, doctor."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from datetime import datetime
+from pathlib import Path
+from typing import Annotated, Literal
+
+from msgspec import Struct
+from msgspec.structs import asdict
+
+from kvctl.cli.commands.lifecycle import tells_what_runs
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.error_handler import shown_hint
+from kvctl.cli.options import NODE_COUNT, Level, Mode, refuse_together
+from kvctl.cli.parameters import Between, Parameter, Seconds
+from kvctl.cli.render.faults import in_force_note
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.cluster.home import Home
+from kvctl.cluster.manager import Cluster
+from kvctl.cluster.monitoring.models import DoctorFinding, UpReport
+from kvctl.cluster.processes.foreground import run_in_foreground
+from kvctl.errors import ExitCode
+from kvctl.gateway.settings import GatewaySettings, read_settings
+from kvctl.paths import cluster_names
+from kvctl.schemas.cluster import UpDocument
+from kvctl.terminal.output import Columns, Table
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
+from kvctl_node.config.config_file import load_config
+
+
+class Wish(Struct, frozen=True):
+    """What the cluster is to be like; what is left out stays as it is."""
+
+    nodes: Annotated[int | None, "-n", "--nodes", "Number of nodes (default: 5).", NODE_COUNT] = (
+        None
+    )
+    dc: Annotated[
+        dict[str, int], "DC=K,...", "Data centers and the number of nodes in each.", NODE_COUNT
+    ] = {}
+    replicas: Annotated[
+        str, "N", "Replication factor (default: 3). With --dc, set it per data center as a=3,b=2."
+    ] = ""
+    r: Annotated[int | None, "-r", "Read quorum (default: a majority of N).", Between(1)] = None
+    w: Annotated[int | None, "-w", "Write quorum (default: a majority of N).", Between(1)] = None
+    mode: Annotated[
+        Mode | None,
+        "Quorum mode. `sloppy` (default): fallback nodes count toward R and W. `strict`: only "
+        "primary replicas do.",
+    ] = None
+    level: Annotated[
+        Level | None,
+        "Consistency level across data centers. `local`: a majority in the client's data center. "
+        "`quorum` (default): R or W of all replicas. `each`: writes need a majority in every data "
+        "center.",
+    ] = None
+    capacity: Annotated[
+        dict[str, float],
+        "NODE=X,...",
+        "Relative node capacities: a node with capacity 2 owns twice as much data as a node with "
+        "capacity 1.",
+    ] = {}
+    zone: Annotated[
+        dict[str, str],
+        "NODE=Z,...",
+        "Zone (failure domain) of each node. Replicas are spread across zones.",
+    ] = {}
+    config: Annotated[Path | None, "Configuration file in TOML or JSON format."] = None
+    durability: Annotated[
+        Literal["os", "fsync"] | None,
+        "Write durability. `os` (default): acknowledged writes survive a process crash. `fsync`: "
+        "they also survive a power loss.",
+    ] = None
+    base_port: Annotated[
+        int | None,
+        "P",
+        "First port to use. Each node takes three consecutive ports.",
+        Between(1, 65535),
+    ] = None
+    partitions: Annotated[
+        int | None, "Number of token ranges in the ring (default: 1024).", Between(8)
+    ] = None
+    ephemeral: Annotated[bool, "Delete the cluster and its data when it stops."] = False
+    ttl_s: Annotated[
+        Seconds | None, "--ttl", "Time after which the cluster stops automatically, such as 10m."
+    ] = None
+
+
+_REPLICAS = Parameter("replicas", Annotated[int, "N", "", Between(1)], None)
+_OF_CENTERS = Parameter("replicas", Annotated[dict[str, int], "a=3,b=3", "", Between(1)], None)
+
+
+def _options(wish: Wish) -> UpOptions:
+    """The same for a `Cluster`. Raises `InvalidRequestError`, and `ConfigError` for a bad file."""
+    has_centers = "=" in wish.replicas
+    return UpOptions(
+        **asdict(wish)
+        | {
+            "replicas": _REPLICAS.read([wish.replicas])
+            if wish.replicas and not has_centers
+            else None,
+            "config": load_config(wish.config) if wish.config else None,
+            "ephemeral": wish.ephemeral or None,
+        },
+        dc_replicas=_OF_CENTERS.read([wish.replicas]) if has_centers else {},
+    )
+
+
+@command("up", goes_on=True)
+def up(
+    run: Invocation,
+    *,
+    wish: Wish,
+    redis: Annotated[bool, "Also start the Redis gateway (see `kvctl gateway redis`)."] = False,
+    fg: Annotated[bool, "Run in the foreground; Ctrl-C stops the cluster."] = False,
+    no_wait: Annotated[bool, "Return without waiting for the nodes to be ready."] = False,
+) -> None:
+    """Start a cluster, creating it if it does not exist.
+
+    This command is idempotent: running nodes are left alone, and options that you omit keep their
+    current values. It returns when every node serves requests and can reach every other node.
+    Injected faults survive a restart; any that are still active are listed.
+
+    Examples:
+      kvctl up                                 five nodes, N=3 R=2 W=2
+      kvctl up -n 3 --mode strict --ttl 10m    three nodes for ten minutes
+      kvctl up --zone n1=a,n2=b,n3=c -n 3      replicas in distinct zones
+      kvctl up --dc a=3,b=3                    two data centers, each with all keys
+      kvctl up -c shop --config shop.toml      settings from a configuration file
+    """
+    refuse_together(fg=fg, no_wait=no_wait)
+    options, cluster = _options(wish), run.cluster(may_be_new=True)
+
+    def start() -> None:
+        with nullcontext() if fg else tells_what_runs(run):
+            report = cluster.up(options, wait=not no_wait)
+        _show_up(run, report, waited=not no_wait)
+        if report.in_force:
+            run.out.note(in_force_note(report.in_force))
+        if redis:
+            settings = read_settings(cluster.directory) or GatewaySettings()
+            cluster.set_gateway(settings)
+            run.out.note(f"the Redis gateway is ready; connect with `redis-cli -p {settings.port}`")
+        if report.ends_in_s is not None:
+            left = format_duration(max(round(report.ends_in_s), 1))
+            run.out.note(f"the cluster will stop automatically in {left}")
+        if fg:
+            run.out.note("press Ctrl-C to stop the cluster")
+
+    if fg:
+        run_in_foreground(up=start, is_up=lambda: bool(cluster.running_pids()), down=cluster.down)
+    else:
+        start()
+
+
+def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
+    config, quorum = report.config, report.config.quorum
+    for announcement in report.announcements:
+        run.out.note(announcement)
+    for warning in report.warnings:
+        run.out.warn(warning)
+    if run.out.is_json:
+        run.out.json_line(UpDocument.from_report(report))
+        return
+    cluster, nodes = f"cluster {report.cluster!r}", counted(len(config.nodes), "node")
+    if not report.started:
+        run.out.note(f"{cluster} is already running ({nodes})")
+        return
+    state = f"is up: {nodes} ready" if waited else f"is starting: {nodes} launched"
+    run.out.note(
+        f"{cluster} {state} in {format_duration(report.seconds)} "
+        f"(N={quorum.n} R={quorum.r} W={quorum.w}, {quorum.mode} quorum)"
+    )
+    if config.replicas:
+        replicas = ", ".join(f"{dc}={count}" for dc, count in config.replicas.items())
+        run.out.note(f"replicas per data center: {replicas}; consistency level: {config.level}")
+
+
+@command("down", goes_on=True)
+def down(
+    run: Invocation, *, purge: Annotated[bool, "Delete the cluster and all of its data."] = False
+) -> None:
+    """Stop a cluster; add --purge to delete its data.
+
+    Each node finishes its current work before it exits. A node that does not exit within the
+    timeout is killed; no acknowledged writes are lost.
+
+    Examples:
+      kvctl down              stop all nodes and keep their data
+      kvctl down --purge      stop all nodes and delete the cluster
+    """
+    report = run.cluster(may_be_new=True).down(purge=purge, grace_s=run.options.timeout or 10.0)
+    if report.killed:
+        run.out.warn(f"killed {', '.join(report.killed)} after the graceful shutdown timed out")
+    if run.out.is_json:
+        run.out.json_line(report)
+    elif report.purged:
+        run.out.note(f"stopped and deleted cluster {report.cluster!r}")
+    elif report.stopped or report.killed:
+        run.out.note(f"stopped cluster {report.cluster!r}; run `kvctl up` to start it again")
+    else:
+        run.out.note(f"cluster {report.cluster!r} was not running")
+
+
+@command("ls")
+def ls(run: Invocation) -> None:
+    """List the clusters on this machine."""
+    clusters = Home().clusters()
+    columns: Columns = {
+        "NAME": "name",
+        ">NODES": "nodes",
+        ">RUNNING": "running",
+        "EPHEMERAL": lambda cluster: "yes" if cluster.ephemeral else "no",
+        "EXPIRES": lambda cluster: _stamp(cluster.expires_ms),
+        "PROBLEM": "problem",
+    }
+    run.out.result({"clusters": clusters}, Table.of(clusters, columns), clusters)
+    if not clusters:
+        run.out.told("no clusters found; run `kvctl up` to create one")
+
+
+def _stamp(at_ms: int) -> str:
+    if not at_ms:
+        return "-"
+    return datetime.fromtimestamp(at_ms / 1000).isoformat(sep=" ", timespec="seconds")
+
+
+@command("doctor", goes_on=True)
+def doctor(
+    run: Invocation,
+    *,
+    fix: Annotated[bool, "Repair the problems that can be fixed automatically."] = False,
+) -> ExitCode:
+    """Diagnose leftover or corrupt state; --fix repairs it.
+
+    Checks all clusters for orphaned processes, stale process records, unreadable configuration
+    files, insecure file permissions, and nodes that reject writes. Exits with code 1 if any
+    problem remains. Injected faults are listed but do not count as problems.
+
+    Examples:
+      kvctl doctor            list problems and what --fix would do
+      kvctl doctor --fix      repair them
+    """
+    findings = Home(lock_wait_s=run.wait_timeout_s).doctor(fix=fix)
+    columns: Columns = {
+        "KIND": "kind",
+        "SUBJECT": "subject",
+        "FINDING": "message",
+        "REMEDY": _remedy,
+    }
+    run.out.result({"findings": findings}, Table.of(findings, columns), findings)
+    if not findings:
+        run.out.told("no problems found")
+    for name in cluster_names():
+        faults = Cluster(name=name).network.remembered()
+        if faults:  # made on purpose, so nothing is wrong; but many a riddle is one of them
+            run.out.note(f"{name}: {shown_hint(in_force_note(faults), name)}")
+    return ExitCode.DONE if all(finding.fixed for finding in findings) else ExitCode.NO
+
+
+def _remedy(finding: DoctorFinding) -> str:
+    if finding.fixed:
+        return f"done: {finding.fix}"
+    return f"--fix: {finding.fix}" if finding.fixable else finding.fix

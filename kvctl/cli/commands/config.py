@@ -1,0 +1,332 @@
+"""Settings: check a file, show what a cluster uses, change it live, explain what it means.
+
+R, W and mode change live, everything else from each node's next start on.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+from msgspec import UNSET
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import known_settings
+from kvctl.cli.parameters import Names
+from kvctl.cli.suggestions import habit
+from kvctl.cluster.config.diff import CHANGEABLE, EXPLAINED, setting_values, with_setting
+from kvctl.cluster.config.explain import explain as explain_quorum
+from kvctl.cluster.config.explain import explain_levels, leaves_out_earlier_writes
+from kvctl.cluster.config.quorum_overlap import overlap
+from kvctl.errors import ClusterNotFoundError, ExitCode, KvctlError
+from kvctl.paths import open_cluster
+from kvctl.schemas.settings import ConfigCheckDocument, SettingDocument
+from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.escaping import printable
+from kvctl.text.plural import counted
+from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.config.config_file import load_config
+from kvctl_node.config.data_centers import majority
+from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
+from kvctl_node.config.unknown_names import did_you_mean
+from kvctl_node.errors import ConfigError, InvalidRequestError, StoreError
+
+_FEW = 8
+"""As many settings are named in a hint."""
+_HEAD = """\
+# Cluster settings. Unchanged and deleted lines keep their current values.
+# quorum.* and autoscale.* take effect immediately; other settings when each node restarts.
+"""
+
+
+class EditorError(KvctlError):
+    """The editor cannot be run, or ended with an error."""
+
+
+class CheckFailedError(KvctlError):
+    """What was checked is not in order."""
+
+    exit_code = ExitCode.NO
+
+
+@command("check")
+def check(
+    run: Invocation, file: Annotated[Path, "FILE", "Configuration file in TOML or JSON format."]
+) -> None:
+    """Validate a configuration file without starting a cluster.
+
+    Prints the problem and exits with code 1 if `kvctl up --config` would reject the file.
+
+    Examples:
+      kvctl config check sample_configs/three.toml
+    """
+    if not file.is_file():
+        raise InvalidRequestError(f"file not found: {file}")
+    try:
+        config = load_config(file)
+    except ConfigError as error:
+        raise CheckFailedError(error.message, hint=error.hint) from error
+    quorum = config.quorum
+    shown = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}"
+    run.out.result(
+        ConfigCheckDocument(printable(str(file)), True, [*config.names], quorum),
+        Table(("FILE", ">NODES", "QUORUM"), [(str(file), str(len(config.nodes)), shown)]),
+    )
+
+
+@command("show")
+def show(run: Invocation) -> None:
+    """Show the cluster's configuration, including ports.
+
+    Examples:
+      kvctl config show
+      kvctl config show -o json | jq .quorum
+    """
+    config = run.open_cluster()[1]
+    rows = [(name, str(value)) for name, value in setting_values(config).items()]
+    run.out.result(config, Table(("SETTING", "VALUE"), rows))
+
+
+def _known_settings(cluster: str | None) -> Sequence[str]:
+    return list(setting_values(open_cluster(cluster)[1]))
+
+
+@command("get")
+def get(
+    run: Invocation,
+    names: Annotated[
+        Names,
+        "NAME",
+        "Setting names as listed by `kvctl config show`, or short names such as r and w.",
+        _known_settings,
+    ],
+) -> None:
+    """Print the values of individual settings, one per line.
+
+    Examples:
+      kvctl config get r w
+      kvctl config get timing.gossip_interval_ms n1.capacity
+    """
+    values = setting_values(run.open_cluster()[1])
+    chosen = [_full_name(name, values) for name in names]
+    for name in chosen:
+        run.out.item(SettingDocument(name, values[name]), str(values[name]))
+
+
+def _full_name(name: str, values: dict[str, Any]) -> str:
+    for section in ("", "quorum.", "storage.", "nodes."):
+        if (candidate := section + name.lower()) in values:
+            return candidate
+    raise _no_setting(name, list(values))
+
+
+def _no_setting(wrong: str, known: Sequence[str]) -> InvalidRequestError:
+    """What to write, or to do, in place of a setting that there is not."""
+    few = f"valid settings: {', '.join(known)}"
+    others = few if len(known) <= _FEW else "run `kvctl config show` to list the settings"
+    hint = habit(f"{wrong}=") or did_you_mean(wrong, known) or others
+    return InvalidRequestError(f"unknown setting {wrong!r}", hint=hint)
+
+
+@command("set", goes_on=True)
+def set_(
+    run: Invocation,
+    settings: Annotated[
+        Names,
+        "NAME=VALUE",
+        "Settings to change, such as r=1, w=3 or mode=strict.",
+        known_settings(CHANGEABLE),
+    ],
+) -> ExitCode:
+    """Change cluster settings.
+
+    R, W, the quorum mode and autoscaling settings take effect immediately. Other settings, such as
+    timeouts and rate limits, are saved and take effect when each node restarts. The replication
+    factor (N) and settings that stored data depends on are fixed when the cluster is created.
+
+    Examples:
+      kvctl config set r=1 w=3
+      kvctl config set mode=strict
+      kvctl config set timing.suspect_after_ms=6000 && kvctl restart --all --rolling
+    """
+    return _apply(run, parse_settings(settings, {"n": "quorum.n", **CHANGEABLE}))
+
+
+@command("edit", goes_on=True)
+def edit(run: Invocation) -> ExitCode:
+    """Edit cluster settings in $EDITOR and apply the changes.
+
+    Changes take effect immediately or on restart, as with `kvctl config set`. Nothing is applied
+    if the editor fails or you leave the file unchanged. If a setting is rejected, your edits are
+    kept in a file and the error shows its path.
+
+    Examples:
+      EDITOR=nano kvctl config edit
+    """
+    values = setting_values(run.open_cluster()[1])
+    folder = Path(tempfile.mkdtemp(prefix="kvctl-"))
+    path = folder / "settings.conf"
+    lines = "".join(f"{name} = {values[name]}\n" for name in CHANGEABLE.values())
+    path.write_text(_HEAD + lines, encoding="utf-8")
+    try:
+        wanted = parse_settings(_edited(path), CHANGEABLE)
+        changed = {name: value for name, value in wanted.items() if str(values[name]) != value}
+        code = _apply(run, changed) if changed else ExitCode.DONE
+    except StoreError as error:
+        saved = f"your edits are saved in {path}"
+        error.hint = f"{error.hint} ({saved})" if error.hint else saved
+        raise
+    shutil.rmtree(folder)
+    if not changed:
+        run.out.note("no settings were changed")
+    return code
+
+
+def _edited(path: Path) -> list[str]:
+    """The lines that a person leaves, without comments, in whatever way the editor saves text.
+
+    Raises `EditorError`.
+    """
+    editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
+    try:
+        code = subprocess.run([*shlex.split(editor), str(path)], check=False).returncode
+    except OSError as error:
+        raise EditorError(
+            f"cannot run editor {editor!r}: {error.strerror}",
+            hint="set VISUAL or EDITOR to an installed editor",
+        ) from error
+    if code:
+        raise EditorError(f"editor {editor!r} exited with code {code}; no settings were changed")
+    data = path.read_bytes()
+    try:
+        text = plain_text(data).decode()
+    except UNREADABLE as error:
+        raise EditorError(
+            f"cannot read the edited settings: {why_unreadable(error, data)}"
+        ) from error
+    settings = (line.partition("#")[0].strip() for line in text.splitlines())
+    return [setting for setting in settings if setting]
+
+
+def _apply(run: Invocation, wanted: Mapping[str, str]) -> ExitCode:
+    """Change what is given and print what is in force; exits with 1 if a node did not confirm."""
+    before = run.open_cluster()[1]
+    change = run.cluster().change_settings(wanted)
+    quorum, later = change.quorum, change.at_start or {}
+    needs_start = {name for name in later if not name.startswith("autoscale.")}  # no node reads it
+    for name, value in later.items():
+        when = " (takes effect when each node restarts)" if name in needs_start else ""
+        run.out.note(f"{name} changed from {setting_values(before)[name]} to {value}{when}")
+    if needs_start:
+        run.out.note("hint: run `kvctl restart --all --rolling` to apply the change now")
+    if change.unconfirmed:
+        run.out.warn(
+            f"{', '.join(change.unconfirmed)} did not confirm the new settings",
+            hint=f"run `kvctl restart {' '.join(change.unconfirmed)}` to apply them; nodes load "
+            "the saved settings at startup",
+        )
+    if leaves_out_earlier_writes(before.quorum, quorum):
+        run.out.note(
+            f"R+W = {quorum.r + quorum.w} > N = {quorum.n} applies only to new writes; reads can "
+            "miss earlier writes until the replicas converge"
+        )
+        run.out.note("hint: run `kvctl wait converged` to wait until the replicas have converged")
+    confirmed_by = ",".join(change.confirmed) or "-"
+    row = (str(quorum.n), str(quorum.r), str(quorum.w), quorum.mode, confirmed_by)
+    run.out.done(change, Table((">N", ">R", ">W", "MODE", "CONFIRMED BY"), [row]))
+    return ExitCode.NO if change.unconfirmed else ExitCode.DONE
+
+
+@command("explain")
+def explain(
+    run: Invocation,
+    settings: Annotated[
+        Names,
+        "NAME=VALUE",
+        "Settings to explain: n, r, w, mode or durability, such as n=5 r=3.",
+        known_settings(EXPLAINED),
+    ] = (),
+) -> None:
+    """Explain what a combination of settings does and does not guarantee.
+
+    This command changes nothing and works without a cluster. Settings that you omit come from the
+    current cluster, or from the defaults if you set n or no cluster exists.
+
+    Examples:
+      kvctl config explain r=1 w=1
+      kvctl config explain n=5 r=3 w=3 mode=strict durability=fsync
+    """
+    config = _supposed(run, parse_settings(settings, EXPLAINED))
+    quorum, durability = config.quorum, config.storage.durability
+    explanation = explain_quorum(quorum, durability)
+    levels = list(explain_levels(config))
+    if run.out.is_json:
+        explanation.levels = levels or UNSET
+        run.out.json_line(explanation)
+        return
+    where = "; at --level quorum:" if levels else ""
+    run.out.line(
+        f"N={quorum.n} R={quorum.r} W={quorum.w}, {quorum.mode}, durability {durability}{where}"
+    )
+    is_plain = run.out.format is OutputFormat.PLAIN
+    if not is_plain:
+        run.out.sentence(
+            f"Each key has {counted(quorum.n, 'replica')} (N). A write waits for "
+            f"{counted(quorum.w, 'acknowledgment')} (W), and a read waits for "
+            f"{counted(quorum.r, 'response')} (R)."
+        )
+        run.out.sentence(overlap(quorum.n, quorum.r, quorum.w, quorum.mode))
+        run.out.line("Guarantees (+ provided, - not provided):")
+    for one in explanation.guarantees:
+        if is_plain:
+            run.out.line(f"{one.name}\t{'yes' if one.holds else 'no'}\t{one.text}")
+        else:
+            run.out.sentence(f"  {'+' if one.holds else '-'} {one.text}")
+    for level in levels:
+        run.out.line(f"--level {level.level}{' (the default)' if level.is_default else ''}")
+        for text in (level.waits_for, level.sees, level.dark):
+            run.out.sentence(f"    {text}")
+
+
+def _supposed(run: Invocation, wanted: Mapping[str, str]) -> ClusterConfig:
+    """What is not said is as in the cluster, or as in a new one of `n` replicas."""
+    config = ClusterConfig(())
+    if "quorum.n" in wanted:
+        n = with_setting(config, "quorum.n", wanted["quorum.n"]).quorum.n
+        config = msgspec.structs.replace(config, quorum=QuorumConfig(n, majority(n), majority(n)))
+    else:
+        try:
+            config = run.open_cluster()[1]
+        except ClusterNotFoundError:
+            if run.options.cluster is not None:
+                raise
+    for name, text in wanted.items():
+        config = with_setting(config, name, text)
+    config.quorum.validate()
+    config.storage.validate()
+    return config
+
+
+def parse_settings(settings: Sequence[str], known: Mapping[str, str]) -> dict[str, str]:
+    """`r=1 w=3` by the settings' full names, which will do, too. Raises `InvalidRequestError`."""
+    wanted: dict[str, str] = {}
+    for setting in settings:
+        name, _, value = setting.partition("=")
+        name, value = name.strip().lower(), value.strip()  # the field writes N, R and W
+        full = known.get(name, name)
+        if full not in known.values():
+            raise _no_setting(name, list(known))
+        if not value:
+            raise InvalidRequestError(
+                f"missing value for setting {name!r}", hint=f"use the form {name}=VALUE"
+            )
+        if wanted.setdefault(full, value) != value:
+            raise InvalidRequestError(f"conflicting values for setting {name!r}")
+    return wanted

@@ -1,0 +1,161 @@
+"""The dashboard: watch the whole cluster in the terminal, and break it with a keypress.
+
+It attaches to a running cluster and owns nothing: closing or killing it leaves the cluster as it
+was. What touches the cluster is loaded after the first picture.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import shlex
+from contextlib import ExitStack
+from functools import cache, partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+from msgspec import Struct
+
+import kvctl
+from kvctl.analysis.feeds.live import LiveFeed
+from kvctl.analysis.feeds.recorder import Recorder
+from kvctl.analysis.feeds.replay import ReplayFeed, read_recording
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import refuse_together
+from kvctl.cli.parameters import Between
+from kvctl.cluster.state.lock import Caller
+from kvctl.dashboard.app import KvctlApp, wall_clock_ms
+from kvctl.dashboard.asciicast import write_cast
+from kvctl.dashboard.lookups import Lookups
+from kvctl.dashboard.web.launch import DEFAULT_PORT, dashboard_command, serve
+from kvctl.errors import ExitCode
+from kvctl.paths import home_directory
+from kvctl.terminal.tty import check_terminal
+from kvctl.text.plural import counted
+from kvctl_node.errors import InvalidRequestError
+
+if TYPE_CHECKING:
+    from kvctl.analysis.feeds.live import ProcessSeen
+    from kvctl.analysis.feeds.process_lookup import ProcessLookup
+    from kvctl.cluster.manager import Cluster
+
+
+LOCK_WAIT_S = 10.0
+
+
+class Look(Struct, frozen=True):
+    """What is shown, and where."""
+
+    read_only: Annotated[bool, "Disable all actions that change the cluster."] = False
+    record: Annotated[Path | None, "Record the session to a new file."] = None
+    replay: Annotated[Path | None, "Replay a recording; no cluster is needed."] = None
+    cast: Annotated[Path | None, "OUT", "Export the --replay recording for asciinema."] = None
+    ascii: Annotated[bool, "Use only ASCII characters."] = False
+    web: Annotated[bool, "Serve a read-only dashboard on localhost (needs textual-serve)."] = False
+    port: Annotated[int | None, "Port for --web (default: 8765).", Between(1, 65535)] = None
+    writable: Annotated[bool, "With --web, allow every browser tab to change the cluster."] = False
+
+
+@command("dashboard")
+def dashboard(run: Invocation, *, look: Look) -> ExitCode:
+    """Monitor the cluster and inject faults in a terminal UI.
+
+    Press 1 to 8 to switch pages, Enter to list the available actions, ? for help and key bindings,
+    and q to quit. The cluster keeps running after you quit.
+
+    Examples:
+      kvctl dashboard
+      kvctl dashboard --read-only              monitor only
+      kvctl dashboard --record monday.kvrec    record the session
+      kvctl dashboard --replay monday.kvrec    replay it; seek with left and right
+      kvctl dashboard --replay monday.kvrec --cast monday.cast    export for asciinema
+      kvctl dashboard --web                    view it in a local browser
+    """
+    refuse_together(record=look.record, replay=look.replay, web=look.web and not look.replay)
+    if look.cast is not None and (look.replay is None or look.web):
+        raise InvalidRequestError("--cast requires --replay and cannot be used with --web")
+    if not look.web and (look.port is not None or look.writable):
+        raise InvalidRequestError("--port and --writable require --web")
+    if run.options.no_color:
+        os.environ["NO_COLOR"] = "1"  # the one way Textual can be told
+    if look.cast is None and not look.web:
+        check_terminal()
+        return _show(run, look)
+    cluster = "" if look.replay else run.open_cluster()[0].name
+    command = dashboard_command(
+        cluster=cluster,
+        replay=str(look.replay.absolute()) if look.replay else None,
+        writable=look.writable and not look.read_only,
+        ascii_only=look.ascii,
+    )
+    if look.web:
+        title = f"kvctl dashboard: {look.replay or cluster}"
+        serve(command, port=look.port or DEFAULT_PORT, title=title, tell=run.out.note)
+    elif look.replay is not None and look.cast is not None:
+        _cast(run, command, look.replay, look.cast)
+    return ExitCode.DONE
+
+
+def _show(run: Invocation, look: Look) -> ExitCode:
+    """Run the application on this terminal."""
+    # Hardly anything is garbage before the first picture; the application switches it on again.
+    gc.disable()
+    if look.replay is not None:
+        feed = ReplayFeed(read_recording(look.replay), clock=wall_clock_ms)
+        application = KvctlApp(feed, clock=wall_clock_ms, ascii=look.ascii)
+        application.run()
+        return ExitCode(application.return_code or 0)
+    name, recorder = run.open_cluster()[0].name, None
+    with ExitStack() as resources:
+        if look.record is not None:
+            recorder = Recorder(look.record, cluster=name, began_ms=wall_clock_ms())
+            resources.enter_context(recorder)
+        application = watching_app(
+            name,
+            recorder=recorder,
+            ascii=look.ascii,
+            cluster_option=run.options.cluster or "",
+            read_only=look.read_only,
+        )
+        application.run()
+    return ExitCode(application.return_code or 0)
+
+
+def _cast(run: Invocation, command: str, replay: Path, out: Path) -> None:
+    """Play the recording on a terminal that nobody sees, and write down what it shows."""
+    recording = read_recording(replay)
+    seconds = (recording.ended_ms - recording.began_ms) / 1000
+    run.out.note(f"exporting the recording in real time; this takes {seconds:.0f}s")
+    with out.open("x", encoding="utf-8") as file:
+        pieces = write_cast(file, shlex.split(command), seconds=seconds, title=replay.stem)
+    run.out.note(f"wrote {counted(pieces, 'frame')} to {out}; view the file with `asciinema play`")
+
+
+def watching_app(name: str, **options: Any) -> KvctlApp:
+    """An application that watches a cluster of this machine; `options` are those of `KvctlApp`."""
+
+    def open_cluster() -> Cluster:
+        """Loaded when there is something to do or to look up: not before the first picture."""
+        return kvctl.Cluster(name=name, caller=Caller("kvctl dashboard", LOCK_WAIT_S))
+
+    return KvctlApp(
+        LiveFeed(name, clock=wall_clock_ms, look_up=partial(_process, name)),
+        clock=wall_clock_ms,
+        open_cluster=open_cluster,
+        open_lookups=lambda: Lookups(open_cluster()),
+        used_mark=home_directory() / "dashboard-used",
+        **options,
+    )
+
+
+def _process(cluster: str, node: str) -> ProcessSeen:
+    """What the operating system says of a node."""
+    return _lookup_of(cluster)(node)
+
+
+@cache
+def _lookup_of(cluster: str) -> ProcessLookup:
+    """Loaded when a node is silent, or a while after the first picture."""
+    from kvctl.analysis.feeds.process_lookup import ProcessLookup  # noqa: PLC0415 - late
+
+    return ProcessLookup(cluster)

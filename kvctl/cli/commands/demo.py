@@ -1,0 +1,172 @@
+"""Guided failure demos: `kvctl demo` plays one that is shipped, `kvctl run` a file of your own.
+
+Both play scenario files (`kvctl.demos`), on a cluster of their own unless `-c` names one, and
+end with a verdict as their exit code: 0 holds, 1 no, 7 undecided.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+
+from kvctl.cli.context import Invocation, command
+from kvctl.demos.fixture import Timing
+from kvctl.demos.library import COURSE, scenario_names, scenario_text, shipped_scenario
+from kvctl.demos.play import perform, perform_in_lab
+from kvctl.demos.scenario import Scenario, load_scenario
+from kvctl.errors import ExitCode
+from kvctl.terminal.output import Table
+from kvctl.terminal.streams import ReaderGoneError
+from kvctl.terminal.tty import check_terminal
+from kvctl_node.errors import InvalidRequestError
+
+ByStep = Annotated[bool, "Wait for Enter before each step."]
+InLab = Annotated[
+    bool, "Run on a simulated cluster in `kvctl lab`, where you can inspect every message."
+]
+TimingOption = Annotated[
+    Timing,
+    "Gossip, failure detection and handoff intervals of the temporary cluster. "
+    "`real`: the normal intervals. `fast`: four times as fast.",
+]
+
+
+def known_demos(_: str | None) -> Iterable[str]:
+    return scenario_names()
+
+
+@command("demo")
+def demo(
+    run: Invocation,
+    name: Annotated[
+        str | None, "NAME", "Demo to run. Omit it to list the demos.", known_demos
+    ] = None,
+    *,
+    step: ByStep = False,
+    timing: TimingOption = "real",
+    dashboard: Annotated[bool, "Run the demo step by step in the dashboard."] = False,
+    lab: InLab = False,
+    show: Annotated[bool, "Print the demo's scenario file instead of running it."] = False,
+    all_: Annotated[bool, "Run all demos in teaching order."] = False,
+) -> ExitCode:
+    """Run a guided failure demo, or list the demos.
+
+    The demo runs on a temporary cluster unless you select an existing one with -c. It shows each
+    command and checks the result. The exit code is 0 if all checks pass, 1 if a check fails, and 7
+    if the run is inconclusive, for example because an injected fault affected no messages.
+
+    Examples:
+      kvctl demo                         list the demos
+      kvctl demo partition --step        pause before each step
+      kvctl demo partition --dashboard   watch the cluster as the demo runs
+      kvctl demo partition --lab         simulate it, with undo and room to experiment
+      kvctl demo --all --step            take the 30-minute course, with quizzes
+      kvctl demo partition --show        print the scenario file
+      kvctl demo partition -c default    use an existing cluster
+    """
+    if all_:
+        if show or dashboard or lab or name is not None:
+            raise InvalidRequestError(
+                "--all cannot be combined with a demo name, --show, --dashboard or --lab",
+                hint="omit --all to run a single demo",
+            )
+        return _play_course(run, by_step=step, timing=timing)
+    if name is None:
+        if show or step or dashboard or lab:
+            raise InvalidRequestError(
+                "missing demo name", hint="run `kvctl demo` to list the demos"
+            )
+        _list(run)
+    elif show:
+        run.out.content(scenario_text(name).encode())
+    else:
+        if dashboard:
+            check_terminal()
+        scenario = shipped_scenario(name)
+        return _play(run, scenario, by_step=step, timing=timing, on_dashboard=dashboard, in_lab=lab)
+    return ExitCode.DONE
+
+
+@command("run")
+def run_file(
+    run: Invocation,
+    file: Annotated[Path, "FILE", "Scenario file in TOML format."],
+    *,
+    step: ByStep = False,
+    timing: TimingOption = "real",
+    lab: InLab = False,
+) -> ExitCode:
+    """Run a scenario file.
+
+    The scenario runs on a temporary cluster unless you select an existing one with -c. The exit
+    code is 0 if all checks pass, 1 if a check fails, and 7 if the run is inconclusive. See
+    `kvctl help scenarios` for the file format.
+
+    Examples:
+      kvctl demo partition --show > mine.toml
+      kvctl run mine.toml --timing fast
+      kvctl run mine.toml -o json | jq -r .verdict
+    """
+    return _play(run, load_scenario(file), by_step=step, timing=timing, in_lab=lab)
+
+
+def _list(run: Invocation) -> None:
+    scenarios = [shipped_scenario(name) for name in scenario_names()]
+    items = [{"name": one.name, "summary": one.summary} for one in scenarios]
+    run.out.result(
+        {"demos": items},
+        Table(("NAME", "DESCRIPTION"), [(one.name, one.summary) for one in scenarios]),
+        items,
+    )
+    run.out.told(f"hint: run `kvctl demo {scenarios[0].name} --step` to start the first demo")
+
+
+def _play_course(run: Invocation, *, by_step: bool, timing: Timing) -> ExitCode:
+    """All demos; ends with the worst of their exit codes."""
+    codes: list[ExitCode] = []
+    for number, name in enumerate(COURSE, 1):
+        if not run.out.is_json:
+            run.out.line(f"{chr(10) if codes else ''}=== {number} of {len(COURSE)}: {name}")
+        codes.append(_play(run, shipped_scenario(name), by_step=by_step, timing=timing))
+    return ExitCode.NO if ExitCode.NO in codes else max(codes)
+
+
+def _play(
+    run: Invocation,
+    scenario: Scenario,
+    *,
+    by_step: bool,
+    timing: Timing,
+    on_dashboard: bool = False,
+    in_lab: bool = False,
+) -> ExitCode:
+    cluster = run.options.cluster
+    if in_lab and (by_step or on_dashboard or cluster or timing != "real"):
+        raise InvalidRequestError(
+            "--lab cannot be combined with --step, --dashboard, --timing or -c",
+            hint="omit those options; the lab simulates its own cluster and clock",
+        )
+    try:
+        result = (
+            perform_in_lab(scenario, run.out)
+            if in_lab
+            else perform(
+                scenario,
+                run.out,
+                cluster=cluster,
+                timing=timing,
+                by_step=by_step,
+                start_timeout_s=run.wait_timeout_s,
+                on_dashboard=on_dashboard,
+            )
+        )
+    except ReaderGoneError:  # the play ended before its verdict
+        return ExitCode.UNDECIDED
+    if run.out.is_json:
+        document = msgspec.to_builtins(result)
+        verdict = {name: value for name, value in document.items() if name != "checks"}
+        run.out.result(document, Table(()), [*document["checks"], verdict])
+    return result.verdict.exit_code

@@ -1,0 +1,46 @@
+"""Running other programs with the cluster at hand."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from typing import Annotated
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cluster.environment import environment_of
+from kvctl_node.errors import InvalidRequestError
+
+
+@command("exec")
+def execute(
+    run: Invocation,
+    words: Annotated[list[str], "CMD...", "Command to run and its arguments, given after --."],
+) -> None:
+    """Run a command with the cluster's environment variables set.
+
+    Sets KVCTL_CLUSTER and KVCTL_HOME so that kvctl commands and Python programs find the cluster.
+    If the Redis gateway is enabled, also sets REDIS_URL, or exits with code 5 if the gateway is not
+    running. The command replaces the kvctl process, so it receives signals directly and determines
+    the exit code.
+
+    Examples:
+      kvctl exec -- python app.py          kvctl.connect() finds the cluster
+      kvctl -c test exec -- sh -c 'redis-cli -u "$REDIS_URL" get user:1'
+    """
+    directory, config = run.open_cluster()
+    environment = {**os.environ, **environment_of(directory)}
+    sys.stdout.flush()
+    try:
+        # Python ignores these, and the command would inherit that. A handler is not inherited.
+        for number in (signal.SIGPIPE, signal.SIGXFSZ):
+            signal.signal(number, lambda *_: None)
+        os.execvpe(words[0], words, environment)
+    except (OSError, ValueError) as error:
+        reason = error.strerror if isinstance(error, OSError) else str(error)
+        hint = (
+            "omit the node name: `kvctl exec -- CMD` runs a command on this machine, not on a node"
+        )
+        raise InvalidRequestError(
+            f"cannot run {words[0]!r}: {reason}", hint=hint if words[0] in config.names else ""
+        ) from error

@@ -1,0 +1,262 @@
+"""Breaking the network between nodes, and healing it: partition, isolate, link, faults, heal.
+
+A fault acts on messages between nodes. Clients always reach every node. Each node applies the
+faults of its own links, keeps them over a restart, and lifts them when `--for` is over.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Annotated
+
+import msgspec
+from msgspec import Struct
+
+from kvctl.analysis.availability import cluster_outlook, describe_side
+from kvctl.analysis.model.connectivity import reach_of
+from kvctl.analysis.model.dc_quorum import quorum_within
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import For, among, known_nodes
+from kvctl.cli.parameters import Between, Milliseconds, Names, Share
+from kvctl.cli.render.faults import effect_of, end_of, links_of
+from kvctl.cluster.faults.injection import Injected
+from kvctl.cluster.faults.links import isolate_links, partition_links
+from kvctl.cluster.node_selectors import nodes_by_center, nodes_meant
+from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
+from kvctl.terminal.output import Columns, Table
+from kvctl.text.node_names import split_list
+from kvctl_node.config import QuorumConfig
+from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link
+
+NO_TIME = Milliseconds(0)
+DryRun = Annotated[bool, "Show what each side could read and write, without cutting any links."]
+COLUMNS: Columns = {
+    "ID": "id",
+    "KIND": "kind",
+    "LINKS": links_of,
+    "EFFECT": effect_of,
+    ">HITS": "hits",
+    "ENDS": end_of,
+}
+"""Of a fault."""
+
+
+@command("partition", goes_on=True)
+def partition(
+    run: Invocation,
+    groups: Annotated[list[str], "NODE,...", "Groups of nodes to separate.", known_nodes],
+    *,
+    for_: For = None,
+    dry_run: DryRun = False,
+) -> None:
+    """Partition the network between groups of nodes.
+
+    Links between the groups are cut in both directions. If you give only one group, it is cut off
+    from all other nodes. Otherwise, a node that is not in any group keeps all its links and acts as
+    a bridge. Prints a fault ID that you can pass to `kvctl heal`.
+
+    Examples:
+      kvctl partition n1,n2 n3,n4,n5          split the cluster into two groups
+      kvctl partition n1,n2                   separate n1 and n2 from the rest
+      kvctl partition n1,n2 --dry-run         preview the effect on each side
+      kvctl partition n1,n2 n3,n4 --for 30s   n5 still reaches both groups
+      kvctl partition @a @b                   separate two data centers
+    """
+    config = run.open_cluster()[1]
+    centers = nodes_by_center(config)
+    sides = [nodes_meant(centers, split_list(group)) for group in groups]
+    links, bridges = partition_links(config.names, sides)
+    if dry_run:
+        foresee(run, links)
+        return
+    _show_injected(run, run.cluster().partition(*groups, for_s=for_))
+    if bridges:
+        run.out.note(f"{', '.join(bridges)} can still reach all groups (not listed in any group)")
+
+
+@command("isolate", goes_on=True)
+def isolate(
+    run: Invocation,
+    nodes: Annotated[Names, "NODE", "Nodes to isolate.", known_nodes],
+    *,
+    inward: Annotated[bool, "--in", "Drop only messages sent to the node."] = False,
+    outward: Annotated[bool, "--out", "Drop only messages sent by the node."] = False,
+    for_: For = None,
+    dry_run: DryRun = False,
+) -> None:
+    """Disconnect a node from its peers, in one or both directions.
+
+    If you name several nodes, they are also disconnected from each other. Prints a fault ID that
+    you can pass to `kvctl heal`.
+
+    Examples:
+      kvctl isolate n1               drop all messages between n1 and its peers
+      kvctl isolate @b               isolate data center b; its internal links stay up
+      kvctl isolate n1 --in          n1 can send but not receive
+      kvctl isolate n1 --out         n1 can receive but not send
+    """
+    if inward == outward:
+        inward = outward = True
+    if dry_run:
+        config = run.open_cluster()[1]
+        centers = nodes_by_center(config)
+        foresee(run, isolate_links(config.names, nodes, centers, inward=inward, outward=outward))
+        return
+    _show_injected(run, run.cluster().isolate(*nodes, inward=inward, outward=outward, for_s=for_))
+
+
+class Effect(Struct, frozen=True):
+    """What happens to messages on a link."""
+
+    delay_ms: Annotated[Milliseconds, "--delay", "Latency to add to each message."] = NO_TIME
+    jitter_ms: Annotated[Milliseconds, "--jitter", "Random variation in the delay."] = NO_TIME
+    loss: Annotated[Share, "Fraction of messages to drop, such as 10%."] = Share(0)
+    duplicate: Annotated[Share, "--dup", "Fraction of messages to deliver twice."] = Share(0)
+    drop: Annotated[bool, "Drop all messages."] = False
+    messages: Annotated[
+        str,
+        "--kind",
+        "KIND",
+        "Message type to affect, such as put, hint or gossip.",
+        among(MESSAGE_KINDS),
+    ] = ""
+    first: Annotated[int, "Affect only the first N messages that each node sends.", Between(1)] = 0
+
+
+@command("link", goes_on=True)
+def link(
+    run: Invocation,
+    links: Annotated[Names, "LINK", "Links: n1>n2 (one way) or n1<>n2 (both); * means any node."],
+    *,
+    effect: Effect,
+    for_: For = None,
+) -> None:
+    """Add latency, message loss or cuts to individual links.
+
+    Multiple faults on the same link are cumulative. Prints a fault ID that you can pass to
+    `kvctl heal`.
+
+    Examples:
+      kvctl link 'n1>n2' --drop                        drop messages from n1 to n2
+      kvctl link 'n1<>n2' --delay 200ms --jitter 50ms  add 150 to 250 ms each way
+      kvctl link '*>n3' --loss 10% --dup 5% --for 1m   unreliable links to n3
+      kvctl link '@a<>@b' --delay 80ms                 distant data centers
+      kvctl link '*>n3' --kind hint --first 3          drop the first three hints
+    """
+    is_partial = any((effect.delay_ms, effect.jitter_ms, effect.loss, effect.duplicate))
+    if (effect.messages or effect.first) and not is_partial:
+        # Some messages are lost; a cut would let nothing through.
+        effect = msgspec.structs.replace(effect, drop=False, loss=1.0)
+    elif not (is_partial or effect.drop):
+        raise InvalidRequestError(
+            "no effect specified for the link", hint="add --delay, --loss, --dup or --drop"
+        )
+    _show_injected(run, run.cluster().link(*links, **msgspec.structs.asdict(effect), for_s=for_))
+
+
+def _show_injected(run: Invocation, injected: Injected) -> None:
+    fault = injected.fault
+    document = InjectedDocument(
+        **msgspec.structs.asdict(fault), told=injected.told, later=injected.later
+    )
+    columns = {title: one for title, one in COLUMNS.items() if title != ">HITS"}
+    if not run.out.is_terminal:
+        columns = {"ID": "id"}
+    run.out.done(document, Table.of([fault], columns))
+    if injected.later:
+        run.out.note(
+            f"no response from {', '.join(injected.later)}; "
+            "the fault will apply when the node starts or resumes"
+        )
+
+
+@command("faults")
+def faults(run: Invocation) -> None:
+    """List active faults and how many messages each affected.
+
+    Queries the running nodes. For a node that is not running, the faults are read from its data
+    directory.
+
+    Examples:
+      kvctl faults
+      kvctl faults -o json | jq '.faults[].hits'
+    """
+    active = run.cluster().faults()
+    run.out.result(FaultsDocument(active), Table.of(active, COLUMNS), active)
+    if not active:
+        run.out.told("no active faults")
+
+
+@command("heal", goes_on=True)
+def heal(run: Invocation, fault: Annotated[str, "ID", "Fault ID (default: all)."] = "") -> None:
+    """Remove one or all injected faults.
+
+    Returns once every node has removed the faults. The nodes then reconnect automatically; run
+    `kvctl wait converged` to wait for the cluster to recover.
+
+    Examples:
+      kvctl heal          remove all faults
+      kvctl heal f2       remove one fault
+    """
+    healed = run.cluster().heal(fault)
+    document = HealedDocument(healed.faults, healed.later)
+    columns: Columns = {"HEALED": "id", "KIND": "kind", ">HITS": "hits"}
+    run.out.done(document, Table.of(healed, columns), document.healed)
+    if not healed:
+        run.out.told("no active faults to heal")
+    if healed.later:
+        run.out.warn(
+            f"no response from {', '.join(healed.later)}; "
+            "the heal will take effect when the node resumes",
+            hint="run `kvctl status` to check the state of each node",
+        )
+
+
+# ------------------------------------------------------------------ what a cut would do
+# By the arithmetic of the dashboard's dialog, with the nodes that serve and the links that are cut.
+
+
+def foresee(run: Invocation, links: Iterable[Link]) -> None:
+    """Print what each side could still do if these links were cut; cuts nothing."""
+    config, cluster = run.open_cluster()[1], run.cluster()
+    status = cluster.status(timeout_s=run.request_timeout_s)
+    cut = {link for fault in cluster.faults() if fault.cuts for link in fault.links}
+    serving = [node.id for node in status.nodes if node.state == "up"]
+    with run.connect() as client:
+        ring = client.describe().ring
+    centers = {spec.name: spec.dc for spec in config.nodes}
+    quorum = quorum_within(status.quorum, centers, config.level)
+    outlook = cluster_outlook(ring, quorum, reach_of(serving, frozenset(cut | {*links})))
+    rows = [(describe_side(side),) for side in outlook.sides]
+    title = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}; dry run, no links were cut"
+    run.out.result(outlook, Table(("AVAILABILITY ON EACH SIDE",), rows, title), outlook.sides)
+    for sentence in _meaning(outlook, quorum):
+        run.out.note(sentence)
+
+
+def _meaning(outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[str]:
+    """What a user of a side would notice of it."""
+    if any(side.writes_degraded for side in outlook.sides):
+        yield "Writes for unreachable replicas are delivered later by hinted handoff."
+        if quorum.mode != "strict":
+            yield "A key gets siblings if both sides write to it."
+            yield "A key also gets siblings if a side writes to it but cannot read its old value."
+    if any(side.reads_stand_ins for side in outlook.sides):
+        yield "Existing keys are those written before the network partition."
+        yield (
+            "Reading an existing key fails with exit code 3 if too few of its primary replicas are "
+            "reachable, because an empty fallback node does not prove that the key is absent."
+        )
+        yield "New keys are those written on the same side during the partition."
+        yield "The other side sees new keys only after the partition heals."
+    if len(outlook.sides) > 1:
+        yield (
+            "Until every node has detected the partition (`kvctl wait noticed`), a put may exit "
+            "with code 4 (outcome unknown)."
+        )
+    if any(side.no_writes or side.no_reads for side in outlook.sides):
+        yield (
+            "If a side reaches too few replicas of a key to form a quorum, put and get fail with "
+            "exit code 3."
+        )

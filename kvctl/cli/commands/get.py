@@ -1,0 +1,97 @@
+"""`kvctl get`: the values of single keys.
+
+A value is bytes, and written unchanged. Where several keys share the stream each takes one line,
+`key<TAB>value`, with the few bytes that would break a line escaped. Siblings are never chosen from:
+a read that meets them ends with exit code 6.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Literal
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import At, ReadQuorum, RequestMode, Trace, Via
+from kvctl.cli.render.versions import (
+    KeyNotFoundError,
+    conflict_hint,
+    explain_read,
+    show_siblings,
+    traced,
+)
+from kvctl.cli.suggestions import hint_for_pattern
+from kvctl.errors import ConflictError, ExitCode
+from kvctl.terminal.output import OutputFormat, one_line
+from kvctl.text.command_hints import kvctl_command
+
+if TYPE_CHECKING:
+    from kvctl.client import GetResult
+
+
+@command("get")
+def get(
+    run: Invocation,
+    keys: Annotated[list[bytes], "KEY", "One or more keys to read."],
+    *,
+    r: ReadQuorum = None,
+    mode: RequestMode = None,
+    via: Via = None,
+    explain: Annotated[
+        bool, "Explain on stderr how the replicas' responses produced the result."
+    ] = False,
+    repair: Annotated[
+        Literal["async", "blocking"],
+        "Read repair mode. `async`: repair stale replicas after responding. `blocking`: repair "
+        "them before responding.",
+    ] = "async",
+    at: At,
+    trace: Trace = None,
+) -> ExitCode:
+    """Print the value of a key.
+
+    For a single key, the value is written as raw bytes, except that non-printable characters are
+    escaped on a terminal. For several keys, each line has the form key<TAB>value.
+
+    The exit code is 1 if a key is not found, and 6 if a key has siblings. The siblings are listed
+    on a terminal and with -o json.
+
+    Examples:
+      kvctl get user:1
+      kvctl get photo > photo.jpg
+      kvctl get user:1 user:2 -o jsonl
+      kvctl get user:1 --explain      show the version each replica returned
+    """
+    worst = ExitCode.DONE
+    with run.connect(at, r=r) as client:
+        for key in keys:
+            with traced(run, client, trace):
+                result = client.get(key, r=r, mode=mode, repair=repair, via=via, explain=explain)
+            worst = max(worst, _show_get(run, result, alone=len(keys) == 1))
+    run.out.note_shortened()
+    return worst
+
+
+def _show_get(run: Invocation, result: GetResult, *, alone: bool) -> ExitCode:
+    is_table = run.out.format is OutputFormat.TABLE
+    if run.out.is_json:
+        run.out.json_line(result.to_json())
+    elif result.explanation is not None:
+        config = run.open_cluster()[1]
+        # Without that of writes where each data center has its own.
+        run.out.explain(explain_read(result, None if config.replicas else config.quorum))
+    if not result.found:
+        hint = hint_for_pattern(result.text)
+        if not hint and is_table:  # somebody expected the key; a script asks whether it is there
+            way = kvctl_command("why", result.text)
+            hint = f"run `{way}` to see whether the key was ever written or deleted"
+        return run.tell(KeyNotFoundError(f"key '{result.text}' not found", hint=hint))
+    if len(result.siblings) > 1:
+        if is_table:
+            show_siblings(run, result)
+        told = f"key '{result.text}' has {len(result.siblings)} conflicting versions"
+        return run.tell(ConflictError(told, hint=conflict_hint(result)))
+    value = result.value or b""
+    if alone and not run.out.is_json:
+        run.out.content(value)
+    elif not run.out.is_json:
+        run.out.line(f"{one_line(result.key)}\t{run.out.brief(value)}")
+    return ExitCode.DONE

@@ -1,0 +1,180 @@
+"""`kvctl help`: the manual at a terminal, and as files."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Annotated
+
+from kvctl.cli.app import find
+from kvctl.cli.context import Command, Invocation, all_commands, command
+from kvctl.cli.help_text import group_help, help_text
+from kvctl.cli.parameters import Names
+from kvctl.cli.registry import ALIASES, COMMANDS
+from kvctl.manual.catalog import definition_text, find_page, find_term, topic_text, topics
+from kvctl.terminal.output import Table, drawing
+from kvctl_node import VERSION
+from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.codec import PROTOCOL_VERSION
+from kvctl_node.storage.formats import FORMAT_VERSION
+
+# ------------------------------------------------------------------ version
+# `kvctl version`: what runs here, for scripts and reports.
+
+
+@command("version")
+def version(run: Invocation) -> None:
+    """Print the kvctl, data format and protocol versions."""
+    run.out.item(
+        {"version": VERSION, "data_format": FORMAT_VERSION, "protocol": PROTOCOL_VERSION},
+        f"kvctl {VERSION}, data format {FORMAT_VERSION}, protocol {PROTOCOL_VERSION}",
+    )
+
+
+# ------------------------------------------------------------------ man page
+# Markdown of the manual as troff, for `man`: headings, paragraphs, lists, code, tables.
+
+
+_MARK = re.compile(r"\*\*(.+?)\*\*|`(.+?)`|\*(\S.*?)\*")
+
+
+def man_page(name: str, about: str, text: str, *, section: int = 7) -> str:
+    """The topic as a page of section 7; of section 1, if it is about a command."""
+    lines = [
+        f'.TH "KVCTL-{name.upper()}" {section}',
+        ".SH NAME",
+        f"kvctl-{name} \\- {_escaped(about)}",
+        ".SH DESCRIPTION",
+    ]
+    fenced = is_code = False
+    for line in text.splitlines()[1:]:
+        if line.startswith("```"):
+            fenced = not fenced
+            continue
+        # An empty line belongs to the code around it.
+        now_code = fenced or line.startswith("    ") or (is_code and not line)
+        if now_code != is_code:
+            lines.append(".nf" if now_code else ".fi")
+            is_code = now_code
+        lines += [_sheltered(_escaped(line))] if is_code else _prose(line)
+    return "\n".join([*lines, ""])
+
+
+def _prose(line: str) -> list[str]:
+    if line.startswith("#"):
+        depth = len(line) - len(line.lstrip("#"))
+        return [f"{'.SH' if depth < 3 else '.SS'} {_marked(line.lstrip('# '))}"]
+    if line.startswith("* "):
+        return [".IP \\(bu 2", _marked(line[2:])]
+    if line.startswith("| ---"):
+        return []
+    if line.startswith("| "):
+        first, *rest = [cell.strip() for cell in line.strip("|").split(" | ")]
+        return [".TP", _marked(first), _marked(", ".join(cell for cell in rest if cell)) or "\\&"]
+    return [_sheltered(_marked(line))] if line else [".PP"]
+
+
+def _sheltered(line: str) -> str:
+    """A line of text that could be taken for a request to troff, made harmless."""
+    return f"\\&{line}" if line.startswith((".", "'")) else line
+
+
+def _marked(text: str) -> str:
+    """Emphasis in troff's way."""
+    parts, at = [], 0
+    for match in _MARK.finditer(text):
+        parts += [_escaped(text[at : match.start()]), "\\fB", _escaped(match[match.lastindex or 0])]
+        parts.append("\\fR")
+        at = match.end()
+    return "".join(parts) + _escaped(text[at:])
+
+
+def _escaped(text: str) -> str:
+    return text.replace("\\", "\\e").replace("-", "\\-")
+
+
+def known_topics(_: str | None) -> Iterable[str]:
+    return (*topics(), *COMMANDS)
+
+
+@command("help")
+def show_help(
+    run: Invocation,
+    topic: Annotated[
+        Names, "TOPIC", "Manual page, glossary term, exit code or command.", known_topics
+    ] = (),
+    *,
+    write: Annotated[
+        Path | None, "DIR", "Directory to write the manual to, as Markdown and man pages."
+    ] = None,
+) -> None:
+    """Read a manual page, or list all pages.
+
+    Examples:
+      kvctl help                    list the pages
+      kvctl help architecture       read one page
+      kvctl help sloppy quorum      look up a term in the glossary
+      kvctl help put                same as kvctl put --help
+      kvctl help --write man        write man pages, such as man/kvctl-put.1
+    """
+    if write is not None:
+        if topic:
+            raise InvalidRequestError(
+                "--write cannot be combined with a topic",
+                hint="omit the topic to write the whole manual",
+            )
+        _write(run, write)
+    elif not topic:
+        about = topics()
+        items = [{"topic": name, "about": text} for name, text in about.items()]
+        run.out.result(
+            {"topics": items}, Table(("TOPIC", "DESCRIPTION"), list(about.items())), items
+        )
+        run.out.told("hint: run `kvctl help TOPIC` to read a page, or `kvctl --help` for commands")
+    else:
+        _explain(run, topic)
+
+
+def _explain(run: Invocation, words: tuple[str, ...]) -> None:
+    """Show a page, a command's help or a definition, in that order of precedence."""
+    asked = " ".join(words)
+    path = (*ALIASES.get(words[0], words[:1]), *words[1:])
+    if find_page(asked):
+        _read(run, topic_text(asked))
+        if asked in COMMANDS:
+            run.out.told(f"hint: run `kvctl {asked} --help` for the command's options")
+    elif path[0] in COMMANDS and not (words[1:] and find_term(asked)):  # `merkle tree` is a term
+        found, _ = find(path, {})
+        page = help_text(found) if isinstance(found, Command) else group_help(found)
+        _read(run, page, is_markdown=False)
+        if term := find_term(asked):
+            run.out.told(f"hint: see `kvctl help {term.page}` for background on this term")
+    else:
+        _read(run, definition_text(asked) or topic_text(asked))
+
+
+def _read(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
+    """Markdown is drawn and paged at a terminal; in a pipe all is written as it is."""
+    if run.out.is_json:
+        run.out.json_line({"text": text})
+    elif run.out.is_terminal and is_markdown:
+        drawing().show_page(text, color=run.out.color)
+    else:
+        run.out.content(text.encode())
+
+
+def _write(run: Invocation, folder: Path) -> None:
+    folder.mkdir(parents=True, exist_ok=True)
+    for name, about in topics().items():
+        text = topic_text(name)
+        (folder / f"{name}.md").write_text(text, encoding="utf-8")
+        (folder / f"kvctl-{name}.7").write_text(man_page(name, about, text), encoding="utf-8")
+    commands = list(all_commands())
+    for one in commands:
+        name, text = one.path.replace(" ", "-"), help_text(one)
+        page = man_page(name, one.summary, f"\n```\n{text}\n```", section=1)
+        (folder / f"kvctl-{name}.1").write_text(page, encoding="utf-8")
+    run.out.note(
+        f"wrote {len(topics())} manual pages and {len(commands)} command pages to {folder}"
+    )

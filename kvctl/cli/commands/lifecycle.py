@@ -1,0 +1,211 @@
+"""Single nodes: start, stop, restart, kill, pause, resume, wipe.
+
+Each returns when what it says is done, and names the nodes it did it to; a node that was already in
+that state is left alone and not named.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import For, known_nodes
+from kvctl.cli.parameters import Names
+from kvctl.cluster.manager import Cluster
+from kvctl.errors import ClusterNotFoundError
+from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.durations import format_duration
+from kvctl_node.errors import InvalidRequestError
+
+Nodes = Annotated[
+    Names,
+    "NODE",
+    "Node names, separated by spaces or commas. @b selects all nodes in data center b.",
+    known_nodes,
+]
+All = Annotated[bool, "--all", "Select all nodes in the cluster."]
+NoWait = Annotated[bool, "Return without waiting for the nodes to be ready."]
+
+
+@command("start", goes_on=True)
+def start(
+    run: Invocation, nodes: Nodes = (), *, everyone: All = False, no_wait: NoWait = False
+) -> None:
+    """Start nodes and wait until they are ready.
+
+    A node is ready when it serves requests and all running peers can reach it.
+
+    Examples:
+      kvctl start n1 n2
+      kvctl start --all
+    """
+    with tells_what_runs(run):
+        done = _chosen(run, nodes, everyone).start(*nodes, wait=not no_wait)
+    _show(run, "started", done)
+
+
+@command("stop", goes_on=True)
+def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
+    """Stop nodes gracefully.
+
+    Each node finishes its current work before it exits. A node that does not exit within the
+    timeout is killed.
+
+    Examples:
+      kvctl stop n3
+      kvctl stop n3 --for 10s
+    """
+    grace_s = run.options.timeout or 10.0
+    done = _chosen(run, nodes, everyone).stop(*nodes, for_s=for_, grace_s=grace_s)
+    _show(run, "stopped", done, for_)
+
+
+@command("restart", goes_on=True)
+def restart(
+    run: Invocation,
+    nodes: Nodes = (),
+    *,
+    everyone: All = False,
+    rolling: Annotated[
+        bool, "Restart one node at a time, waiting for the replicas to converge in between."
+    ] = False,
+    no_wait: NoWait = False,
+) -> None:
+    """Stop nodes gracefully and start them again.
+
+    By default, all selected nodes restart at the same time. With --rolling, they restart one at a
+    time and --timeout applies to each node.
+
+    Examples:
+      kvctl restart n1
+      kvctl restart --all --rolling    restart the cluster without downtime
+    """
+    if rolling and no_wait:
+        raise InvalidRequestError("--rolling and --no-wait cannot be used together")
+    with tells_what_runs(run):
+        cluster = _chosen(run, nodes, everyone)
+        done = cluster.restart(*nodes, wait=not no_wait, rolling=rolling)
+    _show(run, "restarted", done)
+
+
+@command("kill", goes_on=True)
+def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
+    """Kill nodes immediately (SIGKILL).
+
+    Simulates a crash. No acknowledged writes are lost. Run `kvctl start NODE` to start a node
+    again.
+
+    Examples:
+      kvctl kill n2
+      kvctl kill n1,n2 --for 30s
+    """
+    _show(run, "killed", _chosen(run, nodes, everyone).kill(*nodes, for_s=for_), for_)
+
+
+@command("pause", goes_on=True)
+def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
+    """Suspend nodes so that they stop responding (SIGSTOP).
+
+    Simulates a machine that hangs, swaps heavily, or is stuck in a long garbage collection pause.
+
+    Examples:
+      kvctl pause n2
+      kvctl pause n2 --for 10s
+    """
+    _show(run, "paused", _chosen(run, nodes, everyone).pause(*nodes, for_s=for_), for_)
+
+
+@command("resume", goes_on=True)
+def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None:
+    """Resume paused nodes (SIGCONT).
+
+    Examples:
+      kvctl resume n2
+    """
+    _show(run, "resumed", _chosen(run, nodes, everyone).resume(*nodes))
+
+
+@command("wipe", goes_on=True)
+def wipe(
+    run: Invocation, nodes: Nodes = (), *, everyone: All = False, no_wait: NoWait = False
+) -> None:
+    """Erase the data of nodes and restart them empty.
+
+    Simulates replacing a failed disk: the node keeps its name and its position in the ring. Wiping
+    W or more nodes before the other replicas have caught up can lose acknowledged writes.
+
+    Examples:
+      kvctl wipe n3
+    """
+    with tells_what_runs(run):
+        done = _chosen(run, nodes, everyone).wipe(*nodes, wait=not no_wait)
+    _show(run, "wiped", done)
+    if done:
+        run.out.told(
+            "a wiped node does not count toward read quorums until it is rebuilt from the other "
+            "replicas"
+        )
+        run.out.told("hint: run `kvctl wait converged` to wait for the rebuild")
+
+
+def _chosen(run: Invocation, nodes: tuple[str, ...], everyone: bool) -> Cluster:
+    """The cluster. To its methods no name means all nodes, so that must be said."""
+    if everyone and nodes:
+        raise InvalidRequestError("--all cannot be used together with node names")
+    if not everyone and not nodes:
+        raise InvalidRequestError(
+            "no nodes specified", hint="specify one or more nodes, or use --all"
+        )
+    cluster = run.cluster()
+    if nodes == ("all",) and "all" not in cluster.nodes:
+        raise InvalidRequestError("unknown node 'all'", hint="use --all to select all nodes")
+    return cluster
+
+
+def _show(run: Invocation, verb: str, nodes: tuple[str, ...], for_s: float | None = None) -> None:
+    document = {verb: list(nodes), "for_s": for_s} if for_s else {verb: list(nodes)}
+    names = ", ".join(nodes)
+    if run.out.format is not OutputFormat.TABLE:
+        run.out.done(document, Table((verb.upper(),), [(node,) for node in nodes]))
+    elif nodes and not run.out.is_silent:
+        run.out.sentence(f"{verb} {names}")
+    if not nodes:
+        run.out.told(f"nothing to do: no nodes needed to be {verb}")
+    elif for_s:
+        undo = "resume" if verb == "paused" else "restart"
+        run.out.told(f"{names} will {undo} automatically in {format_duration(for_s)}")
+
+
+@contextmanager
+def tells_what_runs(run: Invocation) -> Iterator[None]:
+    """An interrupt in the block goes on as one, after a sentence about the cluster."""
+    try:
+        yield
+    except KeyboardInterrupt:
+        for line in _what_runs(run.cluster(may_be_new=True)):
+            run.out.note(line)
+        raise
+
+
+def _what_runs(cluster: Cluster) -> list[str]:
+    try:
+        pids, names = cluster.running_pids(), cluster.nodes
+    except ClusterNotFoundError:
+        return ["interrupted before any node was started"]
+    ending = cluster.stopping() & pids.keys()  # what was asked to stop goes on stopping
+    groups = {
+        "running": [node for node in names if node in pids and node not in ending],
+        "stopping": [node for node in names if node in ending],
+        "not running": [node for node in names if node not in pids],
+    }
+    states = [
+        f"{', '.join(group)} {'is' if len(group) == 1 else 'are'} {state}"
+        for state, group in groups.items()
+        if group
+    ]
+    return [
+        f"interrupted: {'; '.join(states)}",
+        "hint: run `kvctl up` to start all nodes, or `kvctl down` to stop them",
+    ]

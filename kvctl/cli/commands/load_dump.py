@@ -1,0 +1,179 @@
+"""Moving records in and out: load and dump, both streaming.
+
+`load` keeps many requests in flight, but never two for the same key, so the last line of a key
+wins. A file is sorted by the owners of its keys, some thousand lines at a time (`read_ahead`). A
+refused record does not stop it: it reports each cause at the end and exits with 1. The
+client retries a request without an answer under the same id. If its fate is still unknown after
+that, `load` says so; loading the file again is safe.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+import stat
+from collections.abc import Iterable
+from contextlib import ExitStack
+from typing import IO, Annotated, Literal
+
+from kvctl.cli.commands.load_options import InputOptions
+from kvctl.cli.commands.load_target import Mover, connect, define
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import At, Prefix, ReadQuorum, Target, WriteQuorum
+from kvctl.cli.parameters import Between
+from kvctl.cli.render.load_summary import Outcome, exit_code
+from kvctl.client import GetResult
+from kvctl.errors import ExitCode
+from kvctl.stores.client_adapter import EXPIRY, StoreClient
+from kvctl.terminal.progress import Progress
+from kvctl.terminal.streams import open_stdin
+from kvctl.text.plural import counted
+from kvctl.transfer import csv_dump
+from kvctl.transfer.formats import read_entries
+from kvctl.transfer.input_stream import read_chunks
+from kvctl.transfer.jsonl import record_document
+from kvctl.transfer.loader import Loader
+from kvctl.transfer.ring_order import in_ring_order
+from kvctl_node.errors import InvalidRequestError
+
+_InFlight = Annotated[
+    int | None,
+    "Maximum number of requests in flight (default: 256 or 20 per node, whichever is larger).",
+    Between(1, 4096),
+]
+_Merge = Annotated[
+    str | None, "CMD", "Shell command that merges siblings, as in `resolve`. Requires --target."
+]
+_DryRun = Annotated[
+    bool, "Print the schema that would be created, and load nothing. Requires --target."
+]
+
+
+@command("load", goes_on=True)
+def load(
+    run: Invocation,
+    file: Annotated[str, "FILE", "JSON, CSV or TSV file, or - for standard input."] = "-",
+    *,
+    source: InputOptions,
+    w: WriteQuorum = None,
+    in_flight: _InFlight = None,
+    target: Target = "",
+    at: At,
+    merge: _Merge = None,
+    dry_run: _DryRun = False,
+) -> ExitCode:
+    """Import records from JSON, JSON Lines, CSV or TSV.
+
+    The format is detected from the content. A JSON record has the form {"key","value"}, and a table
+    has columns named key and value. Use --key and --value for other names. Existing values are
+    overwritten, and the last record for a key wins. See `kvctl help records` for all formats.
+
+    A rejected record does not stop the import. Each cause is reported once, at the end. The exit
+    code is 1 if any record was rejected, or otherwise 4 if the outcome of any write is unknown.
+
+    If all nodes stop responding or acknowledging writes, the import stops and reports what was
+    stored. The exit code is then 4 if any record may have been stored, and 5 otherwise.
+
+    With --target, all records are read back afterward, and any mismatch results in exit code 1.
+
+    Examples:
+      kvctl load records.jsonl
+      kvctl load users.csv --key email
+      kvctl -c a dump | kvctl -c b load
+      kvctl dump | kvctl load --target cassandra://localhost
+    """
+    options = source.validated()
+    if not target and (merge is not None or dry_run):
+        raise InvalidRequestError("--merge and --dry-run require --target")
+    with ExitStack() as stack:
+        if not dry_run:
+            stream, size = _open(file, stack)
+        client = stack.enter_context(connect(run, target, at, w=w))
+        if target:
+            define(run, client, dry_run=dry_run)
+        if dry_run:
+            return ExitCode.DONE
+        outcome, in_flight = Outcome(run), in_flight or client.usual_in_flight
+        loader = (
+            Mover(outcome.on_refusal, in_flight=in_flight, merge=merge)
+            if target
+            else Loader(outcome.on_refusal, in_flight=in_flight, w=w)
+        )
+        chunks = read_chunks(stream, loader.on_idle)
+        entries = outcome.described(read_entries(chunks, options, outcome.input, file))
+        if size is not None and not target:
+            entries = in_ring_order(entries)
+        wanted = not run.out.quiet and not run.out.is_json
+        with Progress("load", total=size, wanted=wanted) as progress, outcome.summed_up(loader):
+            loader.load(client, entries, progress.advance)
+    return exit_code(loader)
+
+
+def _open(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:
+    """The stream to read, and how large it is; None for a pipe, where the next line may take its
+    time."""
+    try:
+        if file == "-":
+            stream = open_stdin(
+                "no input to load", "specify a file, or pipe records to standard input"
+            )
+        else:
+            stream = stack.enter_context(open(file, "rb"))  # noqa: PTH123, SIM115 - the stack closes it
+        found = os.fstat(stream.fileno())
+    except io.UnsupportedOperation:  # not a file: a Python program that calls kvctl has replaced it
+        return stream, None
+    except OSError as error:
+        raise InvalidRequestError(f"cannot read {file}: {error.strerror}") from error
+    return stream, found.st_size if stat.S_ISREG(found.st_mode) else None
+
+
+@command("dump")
+def dump(
+    run: Invocation,
+    prefix: Prefix = b"",
+    *,
+    r: ReadQuorum = None,
+    sort: Annotated[bool, "Sort records by key (in memory) so that dumps can be compared."] = False,
+    format: Annotated[
+        Literal["jsonl", "csv"],
+        "Output format. `jsonl`: one JSON record per line. `csv`: columns key, value and enc, with "
+        "spreadsheet formulas escaped.",
+    ] = "jsonl",
+    target: Target = "",
+    at: At,
+) -> ExitCode:
+    """Export all records as JSON Lines or CSV.
+
+    The output depends on --format, not on -o. `kvctl load` can import either format, including
+    siblings. Records are streamed in token ring order, in bounded memory. Deleted keys are omitted.
+    A dump is not a snapshot: a key written during the dump can have either its old or its new
+    value.
+
+    With --target, a warning reports any data that the record format cannot represent. If entire
+    keys are skipped, the exit code is 1.
+
+    Examples:
+      kvctl dump > all.jsonl
+      kvctl dump --format csv > all.csv
+      kvctl dump user: | gzip > users.gz
+      diff <(kvctl -c a dump --sort) <(kvctl -c b dump --sort)
+      kvctl dump | kvctl load --target etcd://localhost:2379
+    """
+    wanted = not run.out.quiet and not run.out.is_terminal
+    with connect(run, target, at, r=r) as client, Progress("dump", wanted=wanted) as progress:
+        results: Iterable[GetResult] = client.scan(prefix, r=r)
+        if format == "csv":
+            run.out.content(csv_dump.header_row())
+        for result in sorted(results, key=lambda one: one.key) if sort else results:
+            if not result.found:
+                continue
+            if format == "csv":
+                run.out.content(csv_dump.dump_row(record_document(result)))
+            else:
+                run.out.json_line(record_document(result))
+            progress.advance()
+    run.out.note(f"exported {counted(progress.records, 'record')}")
+    left_out: dict[str, int] = client.left_out if isinstance(client, StoreClient) else {}
+    for what, count in left_out.items():
+        run.out.warn(f"skipped {what.format(counted(count, 'key'))}")
+    return ExitCode.NO if left_out.keys() - {EXPIRY} else ExitCode.DONE

@@ -1,0 +1,218 @@
+"""Looking back and watching: the nodes' logs for people, their events for programs.
+
+Each node writes both files in its own directory, so they can be read while the node is dead. Lines
+of several nodes are merged by their time stamps. `-f` follows the files over restarts and
+rotations.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
+from datetime import UTC, datetime
+from heapq import merge
+from operator import itemgetter
+from typing import Annotated, Any
+
+import msgspec
+
+from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
+from kvctl.analysis.diagrams.space_time import clock_time
+from kvctl.analysis.event_format import details_of
+from kvctl.analysis.feeds.refresh_rate import found_nothing
+from kvctl.analysis.happened_before import SHIVIZ_PATTERN, key_of, shiviz_log
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import among, known_nodes
+from kvctl.cli.parameters import Between, Names, Seconds
+from kvctl.client.request_builder import check_key
+from kvctl.cluster.monitoring.logs import STAMP_LENGTH, NodeFiles, stamped
+from kvctl.errors import ClusterNotFoundError
+from kvctl.terminal.output import DIAGRAMS, OutputFormat, one_line
+from kvctl.terminal.streams import pause_while_read
+from kvctl_node.config.node_directory import EVENT_FILE, LOG_FILE
+from kvctl_node.config.unknown_names import did_you_mean
+from kvctl_node.errors import ConfigError, InvalidRequestError
+from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent, read_event
+
+POLL_INTERVAL_S = 0.2
+
+Tail = Annotated[int | None, "-n", "--tail", "Show only the last N lines.", Between(0)]
+Follow = Annotated[bool, "-f", "--follow", "Keep printing new lines as they are written."]
+Since = Annotated[Seconds | None, "Maximum age of the lines to show, such as 5m."]
+Line = tuple[Any, str, Any]
+"""When (what can be compared within one kind of file), which node, and what it wrote."""
+
+
+@command("logs")
+def logs(
+    run: Invocation,
+    nodes: Annotated[Names, "NODE", "Nodes to show (default: all).", known_nodes] = (),
+    *,
+    follow: Follow = False,
+    tail: Tail = None,
+    since: Since = None,
+) -> None:
+    """Print node logs in chronological order.
+
+    Timestamps are in the local time zone, or in UTC with -o json.
+
+    Examples:
+      kvctl logs
+      kvctl logs n1 n2 -f
+      kvctl logs --tail 20
+      kvctl logs --since 5m
+    """
+    files = NodeFiles(run.open_cluster()[0], LOG_FILE, nodes)
+    width = max(len(name) for name in files.by_name)
+    begin = ""
+    if since is not None:
+        begin = datetime.fromtimestamp(time.time() - since, UTC).isoformat(timespec="milliseconds")
+
+    def read(lines: Iterable[bytes], node: str) -> Iterator[Line]:
+        return ((at, node, text) for at, text in stamped(lines))
+
+    for at, node, line in _lines_of(run, files, read, begin, tail=tail, follow=follow):
+        text = one_line(line)
+        if run.out.is_json:
+            run.out.json_line({"node": node, "at": at, "line": text})
+        else:
+            run.out.sentence(f"{node:<{width}}  {in_local_time(text)}")
+    run.out.end_items()
+
+
+@command("events", draws=True)
+def events(
+    run: Invocation,
+    *,
+    follow: Follow = False,
+    node: Annotated[Names, "NODE,...", "Show only events from these nodes.", known_nodes] = (),
+    key: Annotated[bytes | None, "K", "Show only events for this key."] = None,
+    kind: Annotated[
+        Names, "KIND,...", "Event kinds to show; see `kvctl help events`.", among(EVENT_KINDS)
+    ] = (),
+    tail: Tail = None,
+    since: Since = None,
+) -> None:
+    """Print structured node events in chronological order.
+
+    Individual writes are included, but under heavy load only a few per second are recorded. On a
+    terminal, anti-entropy exchanges that found no differences are hidden unless you pass
+    --kind merkle_round.
+
+    Examples:
+      kvctl events -f                        follow events as they happen
+      kvctl events --key user:1              events for one key
+      kvctl events -f -o jsonl | jq .kind    machine-readable output
+      kvctl events --tail 50 -o mermaid      sequence diagram (or -o shiviz)
+    """
+    is_drawn = run.out.format in DIAGRAMS
+    if is_drawn and follow:
+        raise InvalidRequestError(
+            f"-o {run.out.format} cannot be used with --follow",
+            hint="remove --follow; use --tail 50 to draw the most recent events",
+        )
+    for one in kind:
+        if one not in EVENT_KINDS:
+            raise InvalidRequestError(
+                f"unknown event kind {one!r}",
+                hint=did_you_mean(one, EVENT_KINDS)
+                or "see `kvctl help events` for the event kinds",
+            )
+    if key is not None:
+        check_key(key, run.open_cluster()[1].limits.key_bytes_max)
+    files = NodeFiles(run.open_cluster()[0], EVENT_FILE, node)
+    begin_ms = (time.time() - since) * 1000 if since is not None else 0
+    is_brief = run.out.format is OutputFormat.TABLE and not kind
+
+    def read(lines: Iterable[bytes], name: str) -> Iterator[Line]:
+        for line in lines:
+            event = read_event(line)  # None of a torn line: the disk was full
+            if event is None or (kind and event.kind not in kind):
+                continue
+            if key is not None and not is_about(event, key.decode()):
+                continue
+            if not (is_brief and found_nothing(event)):
+                yield event.at_ms, name, event
+
+    told = _lines_of(run, files, read, begin_ms, tail=tail, follow=follow)
+    if is_drawn:
+        _draw(run, [event for _, _, event in told], list(files.by_name))
+        return
+    for _, _, event in told:
+        if run.out.is_json:
+            run.out.json_line(event.to_document())
+        else:
+            run.out.sentence(format_event(event))
+    run.out.end_items()
+
+
+def _draw(run: Invocation, events: list[NodeEvent], nodes: list[str]) -> None:
+    """The events as a diagram, in the notation that was asked for."""
+    details = {key_of(event): details_of(event.fields) for event in events}
+    if run.out.format is OutputFormat.MERMAID:
+        run.out.content(mermaid_diagram(events, nodes, details).encode())
+        return
+    run.out.content(shiviz_log(events, details).encode())
+    run.out.note(f"use this log parsing expression in ShiViz: {SHIVIZ_PATTERN}")
+
+
+def _lines_of(
+    run: Invocation,
+    files: NodeFiles,
+    read: Callable[[Iterable[bytes], str], Iterator[Line]],
+    begin: Any,
+    *,
+    tail: int | None,
+    follow: bool,
+) -> Iterator[Line]:
+    """The history from `begin` on, or its last lines; then, if followed, whatever comes."""
+
+    def news() -> Iterator[Line]:
+        """What was written since the last call, merged by time."""
+        nodes = (read(one.new_lines(), name) for name, one in files.by_name.items())
+        return merge(*nodes, key=itemgetter(0, 1))
+
+    with closing(files):
+        history = (line for line in news() if line[0] >= begin)
+        yield from history if tail is None else deque(history, maxlen=tail)
+        while follow:
+            pause_while_read(POLL_INTERVAL_S)
+            yield from news()
+            try:
+                files.look_for_nodes()
+            except ClusterNotFoundError:
+                run.out.note("stopped following because the cluster was deleted")
+                return
+            except (ConfigError, InvalidRequestError):
+                continue  # who was meant has left; what is told of it was read
+
+
+def in_local_time(text: str) -> str:
+    """A log line whose stamp is of this machine's time zone, and says how far that is from UTC."""
+    try:
+        at = datetime.fromisoformat(text[:STAMP_LENGTH]).astimezone()
+    except ValueError:
+        return text  # a line without a stamp belongs to the one before it
+    if not at.utcoffset():
+        return text
+    return at.isoformat(timespec="milliseconds") + text[STAMP_LENGTH:]
+
+
+def is_about(event: NodeEvent, key: str) -> bool:
+    """Whether the event names the key, alone or among the first of several."""
+    keys = event.fields.get("keys", ())
+    return event.fields.get("key") == key or (isinstance(keys, list) and key in keys)
+
+
+def format_event(event: NodeEvent) -> str:
+    """`12:03:04.120  n1  hint_stored  target=n3 key=user:1`."""
+    details = " ".join(f"{name}={_brief(value)}" for name, value in event.fields.items())
+    return f"{clock_time(event.at_ms)}  {event.node}  {event.kind}  {details}".rstrip()
+
+
+def _brief(value: Any) -> str:
+    if isinstance(value, str):
+        return one_line(value.encode("utf-8", "surrogateescape"))
+    return msgspec.json.encode(value).decode()

@@ -1,0 +1,123 @@
+"""`kvctl metrics`: the figures of all nodes, for Prometheus or a person."""
+
+from __future__ import annotations
+
+import json
+from errno import EADDRNOTAVAIL
+from functools import partial
+from math import inf
+from pathlib import Path
+from socket import gaierror
+from typing import Annotated
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import refuse_together
+from kvctl.cluster.manager import Cluster
+from kvctl.errors import PortTakenError
+from kvctl.metrics.exposition import CLUSTER_METRICS, COUNTER, NODE_METRICS, TextFormat, exposition
+from kvctl.metrics.server import CONNECTIONS_MAX, ScrapeServer, parse_address
+from kvctl_node.errors import InvalidRequestError
+from kvctl_node.runtime.open_files import allow_connections, client_files
+
+METRICS_TIMEOUT_S = 1.0
+_FILES = Path(__file__).parents[2] / "metrics"
+_FIRST = (
+    "kvctl_keys",
+    "kvctl_messages_received",
+    "kvctl_cpu_seconds",
+    "kvctl_hints",
+    "kvctl_conflicts",
+    "kvctl_resident_bytes",
+)
+"""What people look at first; the others follow."""
+_UNITS = {"bytes": "bytes", "seconds": "s", "ratio": "percentunit"}
+_RATES = {"bytes": "Bps", "seconds": "percentunit"}
+"""Of what is counted; processor seconds per second are a part of a processor."""
+
+
+@command("metrics")
+def metrics(
+    run: Invocation,
+    *,
+    listen: Annotated[str | None, "[HOST]:PORT", "Serve the metrics over HTTP at /metrics."] = None,
+    grafana: Annotated[bool, "Print a Grafana dashboard definition."] = False,
+    alerts: Annotated[bool, "Print Prometheus alerting rules."] = False,
+) -> None:
+    """Print node metrics in OpenMetrics format.
+
+    The -o option has no effect. With --listen, clients that do not request OpenMetrics get the
+    Prometheus text format, and the host defaults to the loopback interface. If a node does not
+    respond, only its state and ring share are reported.
+
+    Examples:
+      kvctl metrics | grep kvctl_hints
+      kvctl metrics --listen :9464             serve Prometheus until Ctrl-C
+      kvctl metrics --grafana > kvctl.json     dashboard to import into Grafana
+      kvctl metrics --alerts > kvctl.rules.yml
+    """
+    refuse_together(listen=listen, grafana=grafana, alerts=alerts)
+    if grafana:
+        run.out.content(grafana_dashboard().encode())
+    elif alerts:
+        run.out.content((_FILES / "alerts.yml").read_bytes())
+    elif listen is not None:
+        _serve(run, listen)
+    else:
+        run.out.content(_collect(run, run.cluster(), TextFormat.OPEN_METRICS).encode())
+
+
+def _collect(run: Invocation, cluster: Cluster, form: TextFormat, patience_s: float = inf) -> str:
+    timeout_s = min(run.options.timeout or METRICS_TIMEOUT_S, patience_s)
+    return exposition(cluster.status(timeout_s=timeout_s), form)
+
+
+def _serve(run: Invocation, address: str) -> None:
+    """Until interrupted. A cluster that is stopped meanwhile has nodes that are down."""
+    host, port = parse_address(address)
+    cluster = run.cluster()
+    allow_connections(CONNECTIONS_MAX, client_files(len(cluster.nodes)))
+    try:
+        server = ScrapeServer(host, port, partial(_collect, run, cluster))
+    except (UnicodeError, OSError) as error:
+        if isinstance(error, UnicodeError | gaierror) or error.errno == EADDRNOTAVAIL:
+            raise InvalidRequestError(
+                f"cannot listen on {host}: not a local address",
+                hint="omit the host to use the loopback interface, as in --listen :9464",
+            ) from error
+        raise PortTakenError(
+            f"cannot listen on {host}:{port}: {error.strerror}", hint="choose another port"
+        ) from error
+    with server:
+        shown = f"[{host}]" if ":" in host else host
+        url = f"http://{shown}:{server.server_address[1]}/metrics"
+        run.out.note(f"serving metrics at {url}; press Ctrl-C to stop")
+        server.serve_forever(poll_interval=0.1)
+
+
+def grafana_dashboard() -> str:
+    """A dashboard to import, in JSON: a panel for each metric, with its description."""
+    dashboard = json.loads((_FILES / "grafana.json").read_bytes())
+    panels = dashboard["panels"]
+    [state] = panels
+    known = {name: (about, False) for name, (_, about) in CLUSTER_METRICS.items()}
+    known |= {one.name: (one.help, one.kind == COUNTER) for one in NODE_METRICS}
+    del known["kvctl_node_state"]
+    for name in dict.fromkeys((*_FIRST, *known)):
+        about, counts = known[name]
+        what, chosen = name.rpartition("_")[2], '{cluster=~"$cluster"}'
+        row, column = divmod(len(panels), 3)
+        target = {
+            "expr": f"rate({name}_total{chosen}[$__rate_interval])" if counts else name + chosen,
+            "legendFormat": "{{node}} {{peer}} {{socket}} {{reason}} {{parameter}}",
+        }
+        unit = _RATES.get(what, "ops") if counts else _UNITS.get(what, "short")
+        panel = {
+            "id": len(panels) + 1,
+            "title": name.removeprefix("kvctl_").replace("_", " "),
+            "description": about,
+            "gridPos": {**state["gridPos"], "x": column * 8, "y": row * 7},
+            "fieldConfig": {"defaults": {"unit": unit}, "overrides": []},
+            "targets": [{**state["targets"][0], **target}],
+        }
+        panels.append({**state, **panel})
+    return json.dumps(dashboard, indent=2) + "\n"

@@ -1,0 +1,338 @@
+"""The members of a cluster: what changes among them."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from typing import Annotated
+
+from msgspec import Struct
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import NODE_COUNT, known_centers, known_nodes
+from kvctl.cli.parameters import Names
+from kvctl.cluster.membership.change_request import (
+    WantedChange,
+    joining,
+    leaving,
+    replacing,
+    reweighing,
+)
+from kvctl.cluster.membership.data_loss import Cost
+from kvctl.cluster.membership.manager import MOVE_TIMEOUT_S, Members
+from kvctl.cluster.processes.foreground import ended_like_interrupts
+from kvctl.errors import AlreadyRunningError, ContradictionError, ExitCode, NameTakenError
+from kvctl.schemas.cluster import ChangesDocument, PlanDocument
+from kvctl.terminal.output import Document, OutputFormat, Table
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
+from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.admin_messages import PlanAnswer
+
+Capacity = Annotated[
+    float,
+    "C",
+    "Relative capacity: a node with capacity 2 owns twice as much data as a node with capacity 1.",
+]
+Force = Annotated[
+    bool,
+    "With --lost: remove the node even if it is still running, data would be lost, or too few "
+    "nodes remain to reach consensus.",
+]
+Lost = Annotated[
+    bool, "Force-remove a node whose disk is permanently lost, without streaming its data."
+]
+Node = Annotated[str, "NODE", "Node name.", known_nodes]
+WATCH_INTERVAL_S = 1.0
+_PHASES = {
+    "pending": "streaming data to the new replicas; reads still go to the old replicas",
+    "switched": "reads switched to the new replicas",
+}
+_GOES_ON = (
+    "interrupted; the membership change continues in the background",
+    "hint: run `kvctl node changes --watch` to follow it, or `kvctl node cancel` to roll it back "
+    "before reads switch to the new replicas",
+)
+Wish = Callable[[ClusterConfig], WantedChange]
+"""What is to change, for the members there are: another change may come first."""
+
+
+class Steps(Struct, frozen=True):
+    """How far a change goes."""
+
+    plan: Annotated[bool, "Show the plan and its version without applying it."] = False
+    commit: Annotated[
+        str | None, "VERSION", "Version of a plan to apply, as printed by --plan."
+    ] = None
+    no_wait: Annotated[
+        bool, "Return once the change has started, and rebalance in the background."
+    ] = False
+
+
+@command("changes")
+def changes(
+    run: Invocation,
+    *,
+    watch: Annotated[bool, "Refresh every second until the change completes."] = False,
+) -> ExitCode:
+    """Show the membership change in progress and which nodes it is waiting for.
+
+    Exits with code 1 while a change is pending. A replaced disk also counts as pending: its node
+    cannot vote on membership changes until a majority of the nodes has admitted the new disk.
+
+    Examples:
+      kvctl node changes            show progress and what is blocking it
+      kvctl node changes --watch    follow the change until it completes
+    """
+    members = run.cluster().members
+    run.out.goes_on = not watch  # the exit code is what was asked for
+    while True:
+        document = members.changes()
+        run.out.result(document, _changes_table(document), document.blocked_by)
+        if document.is_at_rest:
+            run.out.told("no membership change is in progress")
+            return ExitCode.DONE
+        if not watch:
+            return ExitCode.NO
+        time.sleep(WATCH_INTERVAL_S)
+        run.out.clear_screen()
+
+
+def _changes_table(document: ChangesDocument) -> Table:
+    """A row for each node that still lacks something, or is waited for."""
+    left = {one.node: one.keys_left for one in document.nodes}
+    whys: dict[str, list[str]] = {name: [] for name in left}
+    for one in document.blocked_by:
+        whys.setdefault(one.node, []).append(one.why)
+    rows = [
+        (name, "-" if left.get(name) is None else str(left[name]), "; ".join(why))
+        for name, why in whys.items()
+    ]
+    title = f"topology epoch {document.epoch} ({document.phase})"
+    if document.eta_ms:
+        title += f", about {format_duration(document.eta_ms / 1000)} left"
+    return Table(("NODE", ">KEYS LEFT", "WAITING BECAUSE"), rows, title)
+
+
+@command("add", goes_on=True)
+def add(
+    run: Invocation,
+    names: Annotated[
+        Names, "NAME", "Names for the new nodes (default: the next unused names)."
+    ] = (),
+    *,
+    count: Annotated[int, "K", "Number of nodes to add.", NODE_COUNT] = 1,
+    capacity: Capacity = 1.0,
+    zone: Annotated[str, "Z", "Zone (failure domain) of the new nodes."] = "",
+    dc: Annotated[
+        str,
+        "DC",
+        "Data center of the new nodes; required if the cluster has data centers.",
+        known_centers,
+    ] = "",
+    steps: Steps,
+) -> ExitCode:
+    """Add nodes to the cluster and stream their share of the data to them.
+
+    The cluster keeps serving requests: reads go to the old replicas until the new ones have
+    finished bootstrapping. If you press Ctrl-C, the change continues in the background.
+
+    Examples:
+      kvctl node add                         add one node and wait for it to bootstrap
+      kvctl node add --count 3 --zone b      add three nodes in zone b
+      kvctl node add --dc b                  add one node in data center b
+      kvctl node add --plan                  preview ownership and data movement
+    """
+    if len(names) == 1 and names[0].isdecimal():
+        raise InvalidRequestError(
+            f"invalid node name {names[0]!r}",
+            hint=f"run `kvctl node add --count {names[0]}` to add that many nodes",
+        )
+    members = run.cluster().members
+    if not steps.plan and set(names) & set(members.config.names):
+        members.resume()  # a command that was killed may have left a server that is no member
+    return _carry_out(
+        run,
+        lambda now: joining(now, names, count=count, capacity=capacity, zone=zone, dc=dc),
+        steps,
+    )
+
+
+@command("rm", goes_on=True)
+def rm(
+    run: Invocation,
+    nodes: Annotated[Names, "NODE", "Nodes to remove.", known_nodes],
+    *,
+    lost: Lost = False,
+    force: Force = False,
+    steps: Steps,
+) -> ExitCode:
+    """Decommission nodes: stream their data to the remaining nodes, then remove them.
+
+    The cluster keeps serving requests. If you press Ctrl-C, the change continues in the
+    background. If --lost would discard the last replica of any data, kvctl asks for confirmation
+    on a terminal, unless you pass --commit. Data loss warnings assume the cluster's write quorum,
+    so a write made with a smaller -w can be lost without a warning.
+
+    Examples:
+      kvctl node rm n4              stream its data to other nodes, then remove it
+      kvctl node rm n4 n5 --plan    preview ownership and data movement
+      kvctl node rm n4 --lost       force-remove it and rebuild from other replicas
+    """
+    return _carry_out(run, lambda now: leaving(now, nodes, gives_up=lost, by_force=force), steps)
+
+
+@command("replace", goes_on=True)
+def replace(
+    run: Invocation, node: Node, *, lost: Lost = False, force: Force = False, steps: Steps
+) -> ExitCode:
+    """Replace a node with a new one that has the same capacity and zone.
+
+    The cluster keeps serving requests. If you press Ctrl-C, the change continues in the
+    background.
+
+    Examples:
+      kvctl node replace n2           move the data on n2 to a new node
+      kvctl node replace n2 --lost    n2 is gone: bootstrap from the other replicas
+    """
+    return _carry_out(run, lambda now: replacing(now, node, gives_up=lost, by_force=force), steps)
+
+
+@command("set", goes_on=True)
+def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: Steps) -> ExitCode:
+    """Change a node's capacity and rebalance the ring.
+
+    The cluster keeps serving requests: reads go to the old replicas until the new ones have
+    finished bootstrapping. If you press Ctrl-C, the change continues in the background.
+
+    Examples:
+      kvctl node set n1 --capacity 2 --plan    preview ownership and data movement
+      kvctl node set n1 --capacity 2           rebalance and wait for completion
+    """
+    return _carry_out(run, lambda now: reweighing(now, {node: capacity}), steps)
+
+
+@command("cancel", goes_on=True)
+def cancel(run: Invocation) -> None:
+    """Roll back the membership change in progress.
+
+    A change can be rolled back only until reads switch to the new replicas. Nodes that were joining
+    are stopped and removed. If the nodes are still voting on the change, this command waits for the
+    result first.
+
+    Examples:
+      kvctl node cancel
+    """
+    run.cluster().members.cancel(timeout_s=run.wait_timeout_s)
+    run.out.note("rolled back the membership change")
+
+
+def _carry_out(run: Invocation, wish: Wish, steps: Steps) -> ExitCode:
+    """Plan a change, begin it, and wait for its end, as far as it is asked for."""
+    members = run.cluster().members
+    wanted = wish(members.config)
+    cost = members.cost(wanted) if wanted.gives_up else None
+    if cost is not None:
+        if cost.running and not wanted.by_force:
+            raise AlreadyRunningError(
+                cost.needless("--lost"),
+                hint="omit --lost to decommission normally, or add --force to force-remove anyway",
+            )
+        for sentence in cost.warnings():
+            run.out.warn(sentence)
+    if steps.plan:
+        planned = members.plan(wanted)
+        _show_plan(run, planned, members.config.quorum, cost, run.out.result)
+        if not run.out.is_json:
+            run.out.note(f"plan version: {planned.version}")
+            run.out.note(
+                f"hint: to apply this plan, replace --plan with `--commit {planned.version}`; the "
+                "plan expires if the topology changes"
+            )
+        return ExitCode.DONE
+    if cost is not None and cost.partitions and not _is_sure(run, wanted, steps):
+        run.out.note("canceled; no changes were made")
+        return ExitCode.NO
+    with ended_like_interrupts():
+        _begin(run, members, wish, steps, cost)
+    return ExitCode.DONE
+
+
+def _is_sure(run: Invocation, wanted: WantedChange, steps: Steps) -> bool:
+    """Whether a person agrees that data is lost. A script has to say `--force`.
+
+    Raises `ContradictionError` if it does not.
+    """
+    if steps.commit is None and run.out.is_terminal and sys.stdin.isatty():
+        run.out.warn(
+            "the keys in these token ranges will be lost permanently; type yes to continue:"
+        )
+        return sys.stdin.readline().strip().lower() == "yes"
+    if not wanted.by_force and not wanted.joining:
+        raise ContradictionError(
+            "this change would discard the last replica of some keys",
+            hint="if any of these nodes still has its disk, start it; otherwise add --force to "
+            "accept the data loss",
+        )
+    return True
+
+
+def _begin(run: Invocation, members: Members, wish: Wish, steps: Steps, cost: Cost | None) -> None:
+    before = members.config.quorum
+    begun = None
+    while begun is None:
+        wanted = wish(members.config)  # finds other names, or refuses one that was given
+        try:
+            begun = members.begin(wanted, version=steps.commit, timeout_s=run.wait_timeout_s)
+        except KeyboardInterrupt:
+            run.out.note(
+                "interrupted; run `kvctl node changes` to see whether the change has started"
+            )
+            raise
+        except NameTakenError:
+            continue
+    _show_plan(run, begun, before, cost, run.out.done)
+    if not begun.alters:
+        run.out.note("nothing to do: the cluster already has the requested topology")
+        return
+    new, old = ", ".join(one.name for one in wanted.joining), ", ".join(wanted.leaving)
+    if new and old:
+        run.out.note(f"replacing {old} with {new}")
+    elif new or old:
+        run.out.note(f"adding {new}" if new else f"removing {old}")
+    if steps.no_wait:
+        members.leave_going(wanted)
+        return
+    told = {"stable", "between"}
+    try:
+        timeout_s = run.options.timeout or MOVE_TIMEOUT_S
+        for document in members.follow(wanted, begun, timeout_s=timeout_s):
+            if document.phase not in told:
+                told.add(document.phase)
+                run.out.note(_PHASES[document.phase])
+    except KeyboardInterrupt:
+        for line in _GOES_ON:
+            run.out.note(line)
+        raise
+    run.out.note("rebalance complete")
+
+
+def _show_plan(
+    run: Invocation,
+    plan: PlanAnswer,
+    before: QuorumConfig,
+    cost: Cost | None,
+    show: Callable[[Document, Table], None],
+) -> None:
+    rows = [(name, f"{one.before:.1%}", f"{one.after:.1%}") for name, one in plan.shares.items()]
+    title = f"{counted(plan.moves, 'virtual node')} to move (about {counted(plan.keys, 'key')})"
+    if run.out.format is OutputFormat.PLAIN:
+        run.out.note(title)
+    partitions, keys = (cost.partitions, cost.keys) if cost else (0, 0)
+    document = PlanDocument.of(plan, before, partitions, keys)
+    show(document, Table(("NODE", ">SHARE BEFORE", ">SHARE AFTER"), rows, title))
+    quorum = document.quorum
+    if quorum.n != before.n and not run.out.is_json:
+        run.out.note(f"quorum settings after this change: N={quorum.n} R={quorum.r} W={quorum.w}")

@@ -1,0 +1,119 @@
+"""One key written: put, and del, which is a write of its own.
+
+`put KEY -` reads the value's bytes unchanged.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import (
+    At,
+    Context,
+    Key,
+    RequestMode,
+    Trace,
+    Via,
+    WriteQuorum,
+    refuse_together,
+)
+from kvctl.cli.render.versions import show_put, traced
+from kvctl.cli.suggestions import hint_for_pattern
+from kvctl.terminal.streams import open_stdin
+from kvctl_node.errors import InvalidRequestError, TooLargeError
+
+_HINT_NO_VALUE = "use `kvctl put KEY VALUE`, or `kvctl put KEY -` to read from a file or pipe"
+
+
+@command("put", goes_on=True)
+def put(
+    run: Invocation,
+    key: Key,
+    value: Annotated[
+        bytes | None, "VALUE", "Value to store, or - to read it from standard input."
+    ] = None,
+    *,
+    w: WriteQuorum = None,
+    mode: RequestMode = None,
+    context: Context = None,
+    blind: Annotated[
+        bool, "Write without a causal context, keeping existing versions as siblings."
+    ] = False,
+    via: Via = None,
+    at: At,
+    trace: Trace = None,
+) -> None:
+    """Store a value under a key.
+
+    Unless you pass --context or --blind, the write overwrites the versions that a read quorum
+    currently holds. Put -- before a value that starts with a dash: `kvctl put KEY -- -5`.
+
+    Examples:
+      kvctl put user:1 alice
+      kvctl put photo - < photo.jpg
+      kvctl put user:1 bob -w 3 -o json
+      kvctl put user:1 bob --level each      require a quorum in every data center
+      kvctl put user:1 carol --context "$(kvctl get user:1 -o json | jq -r .context)"
+    """
+    refuse_together(blind=blind, context=context)
+    if value is None:
+        raise InvalidRequestError("missing argument VALUE", hint=_HINT_NO_VALUE)
+    if value == b"-":
+        value = _read_stdin(run)
+    with run.connect(at, w=w) as client, traced(run, client, trace):
+        result = client.put(key, value, w=w, mode=mode, context=context, blind=blind, via=via)
+    show_put(run, result, "stored")
+
+
+def _read_stdin(run: Invocation) -> bytes:
+    """The value on standard input. Raises `TooLargeError`, without reading what is over the limit,
+    and `OSError`."""
+    stream = open_stdin("cannot read the value: standard input is a terminal", _HINT_NO_VALUE)
+    limit = run.open_cluster()[1].limits.value_bytes_max
+    value = stream.read(limit + 1)
+    if len(value) > limit:
+        raise TooLargeError(
+            f"value is too large: the limit is {limit} bytes",
+            hint="use a smaller value, or raise limits.value_bytes_max in the configuration",
+        )
+    return value
+
+
+@command("del", goes_on=True)
+def delete(
+    run: Invocation,
+    key: Key,
+    *,
+    w: WriteQuorum = None,
+    mode: RequestMode = None,
+    context: Context = None,
+    via: Via = None,
+    at: At,
+) -> None:
+    """Delete a key.
+
+    A delete is a write, so it needs a write quorum, and a delete that is concurrent with a put
+    creates a conflict. Deleting a key that does not exist is not an error. To remove a node from
+    the cluster, use `kvctl node rm NODE`.
+
+    Examples:
+      kvctl del user:1
+    """
+    with run.connect(at, w=w) as client:
+        result = client.delete(key, context=context, w=w, mode=mode, via=via)
+    is_first = sum(count for _, count in result.version) == 1  # of all writes of the key
+    if context is not None or result.degraded or not is_first:
+        show_put(run, result, "deleted")
+        return
+    if run.out.is_json:
+        run.out.json_line({**result.to_json(), "found": False})
+    else:
+        run.out.told(f"key '{result.text}' not found; nothing to delete")
+        if hint := hint_for_pattern(result.text):
+            run.out.told(f"hint: {hint}")
+    if result.text in run.open_cluster()[1].names:  # `kvctl rm n5` was meant for the node
+        run.out.warn(
+            f"{result.text} is a node, but this command only deletes keys",
+            hint=f"run `kvctl node rm {result.text}` to remove the node",
+        )

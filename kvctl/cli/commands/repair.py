@@ -1,0 +1,259 @@
+"""How replicas come together: hints and their handoff, Merkle comparison, repair."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Annotated, Literal
+
+from kvctl.analysis.feeds.merkle_lookup import look_into
+from kvctl.analysis.merkle_diff import KeySeen, Level, Pair, TreePosition
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import Explain, known_centers, known_nodes
+from kvctl.cli.parameters import Between, Names
+from kvctl.cli.render.explain import explain_hints, explain_pairs
+from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.repair_sessions import Rows
+from kvctl.errors import ExitCode
+from kvctl.schemas.replication import HintsDocument, RepairDocument
+from kvctl.terminal.output import Columns, OutputFormat, Table, cells_of, one_line
+from kvctl.text.durations import format_duration
+from kvctl.text.plural import counted
+from kvctl_node.protocol.admin_messages import ComparisonRow
+
+KEYS_NAMED = 5
+"""Keys that differ and are named; of the first the whole way to it is told."""
+_COMPARISON: Columns = {
+    "A": "a",
+    "B": "b",
+    ">RANGES": "partitions",
+    ">LEAVES DIFFER": "leaves_differing",
+    ">KEYS DIFFER": "keys_differing",
+    ">REPAIRED": "keys_repaired",
+    ">BYTES": "bytes",
+    ">FULL COPY": "full_copy_bytes",
+    "STATE": "state",
+    "LEVEL": "level",
+}
+_HINTS: Columns = {
+    "HOLDER": "holder",
+    "TARGET": "target",
+    ">HINTS": "count",
+    ">BYTES": "bytes",
+    ">OLDEST": lambda queue: format_duration(queue.oldest_ms / 1000),
+    ">DELIVERED": "delivered",
+    "STATE": lambda queue: "held" if queue.held else "",
+}
+
+# ------------------------------------------------------------------ hints
+
+
+@command("hints", goes_on=True)
+def hints(
+    run: Invocation,
+    action: Annotated[
+        Literal["hold", "release"] | None,
+        "[hold|release]",
+        "`hold` pauses hint delivery and `release` resumes it.",
+    ] = None,
+    *,
+    explain: Explain = False,
+) -> None:
+    """Show the hints stored for unreachable nodes.
+
+    The HOLDER node stores writes that the TARGET node missed, and delivers them when the target is
+    reachable again. A hold lasts until you release it or the holder restarts.
+
+    Examples:
+      kvctl hints             list pending hints by holder and target
+      kvctl hints hold        pause delivery so that you can inspect the hints
+      kvctl hints release     resume delivery
+    """
+    replicas = run.cluster().replicas
+    document = replicas.hints() if action is None else replicas.hold_hints(action == "hold")
+    _show_hints(run, document, is_asked_for=action is None)
+    if action is not None:
+        is_held = "paused hint delivery; run `kvctl hints release` to resume it"
+        run.out.told(is_held if action == "hold" else "resumed hint delivery")
+    if explain:
+        run.out.explain(explain_hints(document))
+    if document.silent:
+        run.out.warn(
+            f"no response from {', '.join(document.silent)}; any hints stored there are not listed"
+        )
+
+
+@command("handoff", goes_on=True)
+def handoff(
+    run: Invocation,
+    nodes: Annotated[
+        Names, "NODE", "Nodes whose hints to deliver (default: all).", known_nodes
+    ] = (),
+) -> ExitCode:
+    """Deliver pending hints now and wait until none remain.
+
+    If some hints cannot be delivered because their target is unreachable or delivery is paused,
+    lists them and exits with code 1.
+
+    Examples:
+      kvctl handoff
+      kvctl handoff n4
+    """
+    left = run.cluster().replicas.push_hints(*nodes, timeout_s=run.wait_timeout_s)
+    _show_hints(run, left, is_asked_for=False)
+    if left.silent:
+        run.out.warn(
+            f"no response from {', '.join(left.silent)}; any hints stored there were not delivered"
+        )
+    if left.queues:
+        words = "; ".join(
+            f"{one.count} from {one.holder} to {one.target}{' (held)' if one.held else ''}"
+            for one in left.queues
+        )
+        run.out.warn(
+            f"undelivered hints: {words}",
+            hint="run `kvctl gossip` to find unreachable nodes, "
+            "or `kvctl hints release` if delivery is paused",
+        )
+    return ExitCode.NO if left.queues or left.silent else ExitCode.DONE
+
+
+def _show_hints(run: Invocation, document: HintsDocument, *, is_asked_for: bool) -> None:
+    show = run.out.result if is_asked_for else run.out.done
+    show(document, Table.of(document.queues, _HINTS), document.queues)
+    if not document.queues:
+        run.out.told("no pending hints")
+    if document.dropped:
+        dropped = counted(document.dropped, "hint was", "hints were")
+        run.out.note(f"{dropped} dropped; run `kvctl repair` to synchronize the replicas")
+
+
+# ------------------------------------------------------------------ Merkle trees
+
+
+@command("merkle")
+def merkle(
+    run: Invocation,
+    one: Annotated[str, "NODE", "Node that runs the comparison.", known_nodes],
+    other: Annotated[str, "NODE", "Node to compare it with.", known_nodes],
+    *,
+    partition: Annotated[int | None, "P", "Compare only this token range.", Between(0)] = None,
+    check: Annotated[bool, "Exit with code 1 if the nodes differ."] = False,
+    explain: Explain = False,
+) -> ExitCode:
+    """Compare two nodes' Merkle trees without repairing them.
+
+    Examples:
+      kvctl merkle n1 n2                   count the keys that differ
+      kvctl merkle n1 n2 --partition 17    compare all leaves of one token range
+      kvctl merkle n1 n2 --check           exit with code 1 if the nodes differ
+      kvctl merkle n1 n2 --explain         show how differing keys are found
+    """
+    cluster = run.cluster()
+    row = cluster.replicas.compare(one, other, partition, timeout_s=run.wait_timeout_s)
+    run.out.goes_on = check  # the exit code is what was asked for
+    rows = [] if row is None else [row]
+    run.out.result(row or ComparisonRow(a=one, b=other, state="equal"), _compared(run, rows))
+    if row is None:
+        run.out.note(f"{one} and {other} have no token ranges in common")
+    if explain:
+        run.out.explain(explain_pairs(rows))
+        if row is not None and row.keys_differing:
+            with cluster.asking() as nodes:
+                run.out.explain(explain_way(nodes, (one, other), partition))
+    code = _warn_of_interrupted(run, rows)
+    return ExitCode.NO if check and row is not None and row.keys_differing else code
+
+
+@command("repair", goes_on=True)
+def repair(
+    run: Invocation,
+    nodes: Annotated[
+        Names, "NODE", "Nodes to repair against all peers (default: all).", known_nodes
+    ] = (),
+    *,
+    dc: Annotated[str, "DC", "Data center to bring up to date.", known_centers] = "",
+    watch: Annotated[bool, "Show the progress of each pair of nodes."] = False,
+    explain: Explain = False,
+) -> ExitCode:
+    """Run anti-entropy repair to synchronize replicas.
+
+    Waits until the repair finishes. Exits with code 1 if the repair of any pair of nodes was
+    interrupted. With --dc, each token range is compared only once with each remote data center.
+
+    Examples:
+      kvctl repair              repair every pair of nodes
+      kvctl repair n3           repair n3 against every other node
+      kvctl repair --dc b       bring data center b up to date
+      kvctl repair --watch      show progress
+    """
+    shown: list[ComparisonRow] = []
+
+    def show_progress(progress: Rows) -> None:
+        """On a terminal the table again; elsewhere a line for each pair that got further."""
+        rows = list(progress.values())
+        changed = [row for row in rows if row not in shown]
+        shown[:] = rows
+        if changed and run.out.format is OutputFormat.TABLE:
+            run.out.clear_screen()
+            run.out.result(RepairDocument(pairs=tuple(rows)), _compared(run, rows))
+            return
+        for row in changed:
+            run.out.item(row, "\t".join(cells_of(row, _COMPARISON)))
+
+    rows = run.cluster().replicas.repair(
+        *nodes,
+        dc=dc,
+        timeout_s=run.options.timeout,
+        on_progress=show_progress if watch else lambda _: None,
+    )
+    if not watch:
+        run.out.done(RepairDocument(pairs=rows), _compared(run, rows), rows)
+    if explain:
+        run.out.explain(explain_pairs(rows))
+    return _warn_of_interrupted(run, rows)
+
+
+def _compared(run: Invocation, rows: Iterable[ComparisonRow]) -> Table:
+    """The pairs as a table; on a terminal, which is narrow, without a level that is the last."""
+    rows, columns = list(rows), dict(_COMPARISON)
+    if run.out.format is OutputFormat.TABLE and all(row.level in ("", "done") for row in rows):
+        del columns["LEVEL"]
+    return Table.of(rows, columns)
+
+
+def _warn_of_interrupted(run: Invocation, rows: Iterable[ComparisonRow]) -> ExitCode:
+    interrupted = [row for row in rows if row.state == "interrupted"]
+    for row in interrupted:
+        run.out.warn(f"comparison of {row.a} and {row.b} was interrupted: {row.reason}")
+    return ExitCode.NO if interrupted else ExitCode.DONE
+
+
+def explain_way(nodes: NodeCommands, pair: Pair, partition: int | None) -> Iterator[str]:
+    """The way to the first key that differs, and the next ones. Nothing if none does any more."""
+    start = TreePosition(pair)
+    if partition is not None:
+        start = TreePosition(pair, Level.LEAVES, partition)
+    found = list(islice(_differing(nodes, start), KEYS_NAMED + 1))
+    for at, (place, key) in enumerate(found[:KEYS_NAMED]):
+        name = one_line(key.key.encode())
+        if at == 0:
+            steps = " > ".join([*place.path, f"key {name}"])
+            yield f"The comparison found {name} by following the hashes that differ: {steps}."
+        for node, clock in zip(pair, key.clocks, strict=True):
+            if clock:
+                yield f"On {node}, the vector clock of key {name} is {clock}."
+            else:
+                yield f"{node} does not have key {name}."
+    if len(found) > KEYS_NAMED:
+        yield "More keys differ; run `kvctl repair` to synchronize them all."
+
+
+def _differing(nodes: NodeCommands, place: TreePosition) -> Iterator[tuple[TreePosition, KeySeen]]:
+    """Keys that differ below a place in the tree, and the leaves they are in."""
+    seen = look_into(nodes, place)  # a problem was told with the comparison itself
+    yield from ((place, key) for key in seen.keys if not key.is_equal)
+    for child in seen.children:
+        below = place.entered(child.number)
+        if not child.is_equal and below is not None:
+            yield from _differing(nodes, below)

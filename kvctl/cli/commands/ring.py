@@ -1,0 +1,138 @@
+"""Ownership: the ring as a whole, and the preference list of a key.
+
+The map comes from a running node, since only nodes know the current epoch. If no node runs, it is
+computed from the configuration, as the nodes do.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import Explain, known_nodes
+from kvctl.cli.parameters import Names
+from kvctl.cli.render.explain import explain_place, explain_ring
+from kvctl.client.request_builder import check_key
+from kvctl.cluster.monitoring.ownership import place_document, ring_document
+from kvctl.cluster.node_selectors import check_names, nodes_by_center, nodes_meant
+from kvctl.errors import ClusterUnreachableError
+from kvctl.schemas.cluster import PlaceDocument, SlotDocument
+from kvctl.terminal.output import Columns, OutputFormat, Table, one_line
+from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import UnavailableError
+from kvctl_node.ownership.ring.partition_map import PartitionMap
+from kvctl_node.ownership.topology.founding import founding_map
+from kvctl_node.protocol.admin_messages import GOSSIP, NoArguments
+
+
+@command("ring")
+def ring(run: Invocation, *, explain: Explain = False) -> None:
+    """Show each node's share of the token ring.
+
+    REPLICAS is the number of token ranges that a node stores, and FIRST is the number for which it
+    heads the preference list. SHARE is the node's fraction of all replicas, and TARGET is the
+    fraction it should have given its capacity.
+
+    Examples:
+      kvctl ring
+      kvctl ring --explain            explain how ranges are assigned to nodes
+      kvctl ring -o json | jq '.owners[].share'
+    """
+    config, partition_map, _ = _current_map(run)
+    document = ring_document(config, partition_map)
+    columns: Columns = {
+        "NODE": "node",
+        **({"DC": "dc"} if config.replicas else {}),
+        ">REPLICAS": "replicas",
+        ">FIRST": "primaries",
+        ">SHARE": lambda owner: f"{owner.share:.2%}",
+        ">TARGET": lambda owner: f"{owner.target:.2%}",
+    }
+    title = f"epoch {document.epoch}, {document.partitions} token ranges, N={partition_map.n}"
+    if config.replicas:
+        title += f" ({', '.join(f'{dc}: {n}' for dc, n in config.replicas.items())})"
+    run.out.result(document, Table.of(document.owners, columns, title), document.owners)
+    if explain:
+        run.out.explain(explain_ring(document, partition_map.n))
+
+
+@command("where")
+def where(
+    run: Invocation,
+    keys: Annotated[list[bytes], "KEY", "Keys to locate; they do not have to exist."],
+    *,
+    without: Annotated[Names, "NODE,...", "Nodes to treat as unreachable.", known_nodes] = (),
+    explain: Explain = False,
+) -> None:
+    """Show the replicas and fallback nodes for a key.
+
+    Examples:
+      kvctl where user:1                    primary replicas, then fallback nodes
+      kvctl where user:1 --explain          explain the placement step by step
+      kvctl where user:1 --without n2,n3    placement if n2 and n3 were down
+    """
+    for key in keys:
+        check_key(key, run.open_cluster()[1].limits.key_bytes_max)
+    config, partition_map, is_served = _current_map(run)
+    unreachable = nodes_meant(nodes_by_center(config), without)
+    check_names(partition_map.members, unreachable)
+    centers = config.centers
+    places = [place_document(partition_map, key, centers, unreachable) for key in keys]
+    is_table = run.out.format is OutputFormat.TABLE
+    columns: Columns = {
+        "KEY": lambda place: one_line(place.key.encode()),
+        ">RANGE": "partition",
+        "REPLICAS": _owners,
+        "FALLBACKS": lambda place: ",".join(place.fallbacks),
+    }
+    if unreachable:
+        between = ", " if is_table else ","
+        title = f"WITHOUT {','.join(unreachable)}"
+        columns = {**columns, title: lambda place: between.join(map(_filled, place.slots))}
+    if run.out.is_json:
+        for place in places:
+            run.out.json_line(place)
+    else:
+        run.out.result(places[0], Table.of(places, columns))
+    if is_served and is_table and not run.out.quiet:
+        _tell_away(run, {owner for place in places for owner in place.primaries})
+    if explain:
+        level = config.level if centers else ""
+        for key in keys:
+            run.out.explain(explain_place(partition_map, key, config.quorum, level))
+
+
+def _tell_away(run: Invocation, owners: set[str]) -> None:
+    """Which owners do not answer now. The map says nothing of it: they own the key all the same."""
+    with run.cluster().asking() as nodes:
+        away = sorted(owners.intersection(nodes.silent(nodes.ask_all(GOSSIP, NoArguments()))))
+    if away:
+        command = f"kvctl where KEY --without {','.join(away)}"
+        run.out.told(
+            f"no response from {', '.join(away)}; run `{command}` to see the fallback nodes"
+        )
+
+
+def _owners(place: PlaceDocument) -> str:
+    if not place.dcs:
+        return ",".join(place.primaries)
+    return " ".join(f"{dc}:{','.join(names)}" for dc, names in place.dcs.items())
+
+
+def _filled(slot: SlotDocument) -> str:
+    if slot.node == slot.primary:
+        return slot.primary
+    return f"{slot.node or 'nobody'} (for {slot.primary})"
+
+
+def _current_map(run: Invocation) -> tuple[ClusterConfig, PartitionMap, bool]:
+    """The map a running node uses, or the one the configuration leads to; and whether one runs."""
+    config = run.open_cluster()[1]
+    try:
+        with run.connect() as client:
+            return config, client.describe().ring, True
+    except (ClusterUnreachableError, UnavailableError):
+        if config.members_changed:
+            raise  # only the nodes know who owns what
+        run.out.note("no nodes are responding; the ring was computed from the configuration")
+    return config, founding_map(config).ring, False

@@ -1,0 +1,67 @@
+"""`kvctl scan`: all keys in turn, or those that begin alike."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import At, Limit, Prefix, ReadQuorum, Via
+from kvctl.cli.render.partial_scans import Partial, reporting_gaps
+from kvctl.errors import ConflictError
+from kvctl.terminal.output import one_line
+from kvctl.text.plural import counted
+
+_CONFLICTS_NAMED = 10
+"""Keys with siblings that a scan warns of one by one; then it only counts them."""
+
+
+@command("scan")
+def scan(
+    run: Invocation,
+    prefix: Prefix = b"",
+    *,
+    keys_only: Annotated[bool, "Print keys without their values."] = False,
+    limit: Limit = None,
+    partial: Partial = False,
+    r: ReadQuorum = None,
+    via: Via = None,
+    at: At,
+) -> None:
+    """List keys and values, optionally by prefix.
+
+    Keys are listed in token ring order; pipe the output to `sort` for alphabetical order. Results
+    are streamed in bounded memory, and deleted keys are omitted. A key that has siblings is listed
+    without a value, and the command then exits with code 6.
+
+    Examples:
+      kvctl scan user:                   one key<TAB>value line per key
+      kvctl scan --keys-only | wc -l
+      kvctl scan --partial               list what is reachable during an outage
+      kvctl scan user: -o jsonl | jq -r .key
+    """
+    conflicts = found = 0
+    with run.connect(at, r=r) as client, reporting_gaps(run.out, partial=partial) as gaps:
+        results = client.scan(prefix, keys_only=keys_only, limit=limit, r=r, via=via, gaps=gaps)
+        for result in results:
+            found += 1
+            siblings = () if keys_only else result.siblings
+            conflicts += len(siblings) > 1
+            if run.out.is_json:
+                run.out.json_line({"key": result.text} if keys_only else result.to_json())
+                continue
+            value = f"\t{run.out.brief(siblings[0].value)}" if len(siblings) == 1 else ""
+            run.out.line(one_line(result.key) + value)
+            if len(siblings) > 1 and conflicts <= _CONFLICTS_NAMED:
+                run.out.warn(f"key '{result.text}' has {len(siblings)} conflicting versions")
+    run.out.end_items()
+    run.out.note_shortened()
+    if not found:
+        shown = prefix.decode(errors="replace")
+        none = "no reachable keys found" if gaps else "no keys found"
+        run.out.told(f"{none} with prefix '{shown}'" if prefix else none)
+    if conflicts:
+        keys = counted(conflicts, "key has", "keys have")
+        raise ConflictError(
+            f"{keys} conflicting versions{'' if gaps else '; the scan is otherwise complete'}",
+            hint=f"run `kvctl conflicts{' --partial' if gaps else ''}` to list the versions",
+        )

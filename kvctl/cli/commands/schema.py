@@ -1,0 +1,180 @@
+"""`kvctl schema`: the shape of all JSON output, and of a check's history, made from their Structs.
+
+The texts below the fields of a Struct become descriptions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated, Any
+
+import msgspec
+from msgspec.inspect import StructType, multi_type_info
+
+from kvctl.check.history.operation import HistoryLine
+from kvctl.cli.context import Invocation, command
+from kvctl.cluster.monitoring.models import ClusterSummary, DoctorFinding
+from kvctl.cluster.state.autoscale import AutoscaleDocument
+from kvctl.demos.runner import Result as Play
+from kvctl.schemas import cluster, data, faults, lab, replication, reports, settings
+from kvctl.schemas.base import Document, fields_of
+from kvctl.terminal.output import Table
+from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.admin_messages import ComparisonRow
+
+
+def structs_within(types: Iterable[type]) -> list[type[msgspec.Struct]]:
+    """The Structs among some types, and those that their fields contain."""
+    found: dict[type[msgspec.Struct], None] = {}
+    pending: list[Any] = list(multi_type_info(types))
+    while pending:
+        info = pending.pop()
+        if isinstance(info, StructType):
+            if info.cls in found:
+                continue
+            found[info.cls] = None
+            pending.extend(field.type for field in info.fields)
+        for name in ("item_type", "item_types", "key_type", "value_type", "types"):
+            inner = getattr(info, name, ())
+            pending.extend(inner if isinstance(inner, tuple) else (inner,))
+    return list(found)
+
+
+def describe_fields(definition: dict[str, Any], struct: type[msgspec.Struct]) -> None:
+    """Add the description of each field to the schema of its Struct."""
+    for field in fields_of(struct):
+        if field.about:
+            definition["properties"][field.name].setdefault("description", field.about)
+
+
+DIALECT = "https://json-schema.org/draft/2020-12/schema"
+
+
+class ClustersDocument(Document):
+    """The output of `kvctl ls`."""
+
+    clusters: list[ClusterSummary]
+
+
+class FindingsDocument(Document):
+    """The output of `kvctl doctor`."""
+
+    findings: list[DoctorFinding]
+
+
+class SchemasDocument(Document):
+    """The output of `kvctl schema` without a schema name."""
+
+    schemas: list[str]
+    """Names of the available schemas."""
+
+
+SCHEMAS: dict[str, tuple[type, ...]] = {
+    "backup": (data.BackupDocument,),
+    "bench": (reports.BenchDocument,),
+    "check": (reports.VerdictDocument,),
+    "config-check": (settings.ConfigCheckDocument,),
+    "config-explain": (settings.ExplainDocument,),
+    "config-get": (settings.SettingDocument,),
+    "config-set": (settings.QuorumChange,),
+    "config-show": (ClusterConfig,),
+    "conflicts": (data.ConflictDocument,),
+    "demo": (Play,),
+    "demos": (reports.DemosDocument,),
+    "doctor": (FindingsDocument,),
+    "down": (cluster.DownDocument,),
+    "dump": (data.RecordDocument, data.BinaryKeyDocument),
+    "error": (cluster.ErrorDocument,),
+    "events": (data.EventDocument,),
+    "faults": (faults.FaultsDocument,),
+    "gateway": (cluster.GatewayDocument,),
+    "get": (data.GetDocument,),
+    "history": (HistoryLine,),
+    "foresight": (faults.ClusterOutlook,),
+    "gossip": (cluster.GossipDocument,),
+    "heal": (faults.HealedDocument,),
+    "hints": (replication.HintsDocument,),
+    "lab": (lab.LabDocument,),
+    "lab-find": (lab.LabWay,),
+    "lab-puzzles": (lab.LabPuzzles,),
+    "link": (faults.InjectedDocument,),
+    "load": (data.LoadDocument,),
+    "load-dry-run": (data.DefinitionDocument,),
+    "logs": (data.LogLineDocument,),
+    "ls": (ClustersDocument,),
+    "merkle": (ComparisonRow,),
+    "autoscale": (AutoscaleDocument,),
+    "node-changes": (cluster.ChangesDocument,),
+    "node-plan": (cluster.PlanDocument,),
+    "node-set": (cluster.PlanDocument,),
+    "nodes-acted-on": (cluster.ActedOnDocument,),
+    "put": (data.PutDocument,),
+    "repair": (replication.RepairDocument,),
+    "ring": (cluster.RingDocument,),
+    "scan-keys-only": (data.KeyDocument,),
+    "schemas": (SchemasDocument,),
+    "status": (cluster.StatusDocument,),
+    "up": (cluster.UpDocument,),
+    "wait": (cluster.WaitDocument,),
+    "watch": (data.ChangeDocument,),
+    "why": (data.StoryDocument,),
+    "where": (cluster.PlaceDocument,),
+}
+"""Name, as `kvctl schema` takes it → the types a document of it may have."""
+
+
+def schema_of(name: str) -> dict[str, Any]:
+    """The JSON Schema of a document. Raises `InvalidRequestError` if there is none of that name."""
+    types = SCHEMAS.get(name.replace(" ", "-"))  # `node changes` is how the command is called
+    if types is None:
+        raise InvalidRequestError(
+            f"unknown schema {name!r}", hint=f"use one of: {', '.join(sorted(SCHEMAS))}"
+        )
+    forms, definitions = msgspec.json.schema_components(types, ref_template="#/$defs/{name}")
+    structs = {one.__name__: one for one in structs_within(types)}
+    for title, definition in definitions.items():
+        struct = structs.get(title)
+        if struct is not None:
+            describe_fields(definition, struct)
+            if struct.__struct_config__.omit_defaults:
+                continue
+        _require_all(definition)
+    whole = forms[0] if len(forms) == 1 else {"anyOf": list(forms)}
+    title = f"kvctl {name.replace(' ', '-')}"
+    return {"$schema": DIALECT, "title": title, **whole, "$defs": definitions}
+
+
+def _require_all(definition: dict[str, Any]) -> None:
+    """Mark all fields as required. msgspec leaves out those with a default, but commands print
+    them."""
+    fields = definition.get("properties", {})
+    with_default = [name for name, field in fields.items() if "default" in field]
+    if with_default:
+        definition["required"] = [*definition.get("required", ()), *with_default]
+
+
+@command("schema")
+def schema(
+    run: Invocation,
+    name: Annotated[
+        str | None,
+        "NAME",
+        "Schema to print (default: list all schema names).",
+        lambda _: sorted(SCHEMAS),
+    ] = None,
+) -> None:
+    """Print the JSON Schema of a command's -o json output.
+
+    The schema is always printed as JSON, regardless of -o. For a command that prints JSON Lines,
+    the schema describes a single line. Later releases may add fields, but never rename them.
+
+    Examples:
+      kvctl schema                         list the schema names
+      kvctl schema status > status.json    save the schema of `kvctl status`
+    """
+    if name is not None:
+        run.out.content(msgspec.json.format(msgspec.json.encode(schema_of(name))) + b"\n")
+        return
+    names = sorted(SCHEMAS)
+    run.out.result(SchemasDocument(names), Table(("SCHEMA",), [(one,) for one in names]))

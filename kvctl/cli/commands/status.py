@@ -1,0 +1,84 @@
+"""The state of a cluster: facts about processes, sockets and answers, never beliefs."""
+
+from __future__ import annotations
+
+import time
+from typing import Annotated
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.render.faults import in_force_note
+from kvctl.cluster.monitoring.models import ClusterStatus
+from kvctl.errors import ExitCode
+from kvctl.schemas.cluster import StatusDocument
+from kvctl.terminal.output import Columns, OutputFormat, Table
+
+STATUS_TIMEOUT_S = 1.0
+WATCH_INTERVAL_S = 1.0
+_DEAD = {
+    "gateway": "the Redis gateway has died; run `kvctl up` to restart it",
+    "autoscale": "autoscaling is enabled but the autoscaler has died; run `kvctl up` to restart it",
+}
+"""A process that should run beside the nodes → what to say if it does not."""
+
+
+@command("status")
+def status(
+    run: Invocation,
+    *,
+    watch: Annotated[bool, "Refresh every second until you press Ctrl-C."] = False,
+    check: Annotated[bool, "Exit with code 1 unless every node is up."] = False,
+) -> ExitCode:
+    """Show the state and health of each node.
+
+    A node is up, unresponsive (running but not responding), paused, stopped, dead, joining or
+    leaving. KEYS counts the keys that a node stores as a primary replica or fallback node.
+
+    Injected faults and full disks are reported below the table, but the affected nodes still count
+    as up. `kvctl doctor` exits with code 1 if a disk is full.
+
+    Examples:
+      kvctl status                                    one row per node
+      kvctl status --check && deploy                  deploy only if all nodes are up
+      kvctl status -o json | jq -r '.nodes[].state'   node states for a script
+    """
+    run.out.goes_on = check and not watch  # the exit code is what was asked for
+    cluster = run.cluster()
+    while True:
+        status = cluster.status(timeout_s=run.options.timeout or STATUS_TIMEOUT_S)
+        if watch:
+            run.out.clear_screen()
+        _show(run, status)
+        if not watch:
+            return ExitCode.NO if check and not status.healthy else ExitCode.DONE
+        time.sleep(WATCH_INTERVAL_S)
+
+
+def _show(run: Invocation, status: ClusterStatus) -> None:
+    quorum, is_table = status.quorum, run.out.format is OutputFormat.TABLE
+    title = (
+        f"{status.cluster}: N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}, "
+        f"epoch {status.epoch}"
+    )
+    columns: Columns = {
+        "NODE": "id",
+        **({"DC": "dc"} if any(node.dc for node in status.nodes) else {}),
+        "STATE": "state",
+        ">PID": "pid",
+        "ENDPOINT": lambda node: node.endpoint.removeprefix("tcp://" * is_table),
+        "ZONE": lambda node: node.zone or "-",
+        ">CAP": lambda node: f"{node.capacity:g}",
+        ">SHARE": lambda node: f"{node.share:.1%}",
+        ">KEYS": "keys",
+        ">HINTS": "hints",
+        ">CONFL": "conflicts",
+        # A terminal is narrow: there, reasons, which are sentences, go below the table.
+        **({} if is_table else {"REASON": "reason"}),
+    }
+    run.out.result(StatusDocument.from_report(status), Table.of(status.nodes, columns, title))
+    for node in status.nodes:
+        if node.reason:
+            run.out.told(f"{node.id}: {node.reason}")
+    for name in status.missing:
+        run.out.note(_DEAD[name])
+    if status.in_force:
+        run.out.note(in_force_note(status.in_force))

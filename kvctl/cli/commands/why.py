@@ -1,0 +1,121 @@
+"""`kvctl why KEY`: how a key came to be what it is, from the events of all nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Annotated
+
+from msgspec.structs import replace
+
+from kvctl.analysis.diagrams.space_time import clock_time, timeline_text
+from kvctl.analysis.event_format import listed_with_and
+from kvctl.analysis.key_history import Told, name_of, other_sentence, sentence_of, told, writes_in
+from kvctl.cli.commands.logs import is_about
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.render.versions import dot_in_words, is_tombstone
+from kvctl.client.request_builder import check_key
+from kvctl.cluster.monitoring.logs import events_told
+from kvctl.errors import ClusterUnreachableError, ExitCode
+from kvctl.schemas.data import StoryDocument, WriteDocument
+from kvctl.terminal.output import one_line
+from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.events import NodeEvent
+
+
+@command("why")
+def why(
+    run: Invocation,
+    key: Annotated[bytes, "KEY", "Key to explain; it may have been deleted."],
+    *,
+    diagram: Annotated[bool, "Draw the events as a timeline with one column per node."] = False,
+) -> ExitCode:
+    """Explain the write history of a key.
+
+    Shows which node coordinated each write, which versions the write had seen, how siblings were
+    created and resolved, and when hints were stored and delivered. Under heavy load, nodes record
+    only a sample of the writes. Exits with code 1 if no events are recorded for the key.
+
+    Examples:
+      kvctl why cart:7               show the history of a key
+      kvctl why cart:7 --diagram     show the same events as a timeline
+    """
+    directory, config = run.open_cluster()
+    check_key(key, config.limits.key_bytes_max)
+    text, names = key.decode(), config.names
+    events = [event for event in events_told(directory, names) if is_about(event, text)]
+    story = list(told(writes_in(events)))
+    if run.out.is_json:
+        run.out.json_line(StoryDocument(text, [_document(one) for one in story]))
+    elif diagram:
+        _draw(run, events, names)
+    elif events:
+        _tell(run, key, story, events)
+    if not events:
+        run.out.note(
+            "no events found for this key; it may never have been written, or not recently"
+        )
+        if text in names:
+            run.out.note(f"hint: {text} is a node; run `kvctl gossip --explain` to see its state")
+    return ExitCode.DONE if events else ExitCode.NO
+
+
+def _document(one: Told) -> WriteDocument:
+    write = one.write
+    return WriteDocument(
+        at=write.at_ms,
+        node=write.node,
+        op=write.op,
+        dot=write.dot,
+        version=sorted(write.saw.items()),
+        replaced=list(one.replaced),
+        beside=[other.dot for other in one.beside],
+        acked=list(write.acked),
+        hinted=dict(write.hinted),
+    )
+
+
+def _tell(run: Invocation, key: bytes, story: list[Told], events: list[NodeEvent]) -> None:
+    lines = [(one.write.at_ms, sentence_of(one)) for one in story]
+    lines += [(event.at_ms, text) for event in events if (text := other_sentence(event))]
+    for at_ms, text in sorted(lines, key=lambda line: line[0]):
+        _print_entry(run, clock_time(at_ms), text.split("\n"))
+    _print_entry(run, "now", _now(run, key))
+    if story:
+        last = name_of(story[-1].write.dot)
+        run.out.told(f"{dot_in_words(last)}; see `kvctl help clock`")
+
+
+def _print_entry(run: Invocation, when: str, facts: Iterable[str]) -> None:
+    """Print one fact per line, with the time in front of the first."""
+    for index, fact in enumerate(facts):
+        run.out.sentence(f"{'' if index else when:<12}  {fact}")
+
+
+def _now(run: Invocation, key: bytes) -> Iterator[str]:
+    """What a read finds at the end of the story."""
+    try:
+        with run.connect() as client:
+            found = client.get(key, explain=True)
+    except (ClusterUnreachableError, UnavailableError) as error:
+        yield f"The key cannot be read: {error.message}"
+        return
+    versions = [f"{name_of(one.dot)} = {run.out.brief(one.value)}" for one in found.siblings]
+    if not found.found and is_tombstone(found):
+        yield "The key is deleted; its replicas hold a tombstone."
+    elif not found.found:
+        yield "The key was not found on its replicas."
+    elif len(versions) == 1:
+        yield f"The key has one version: {versions[0]}"
+    else:
+        yield f"The key has {len(versions)} siblings: {', '.join(versions)}"
+    if away := (found.explanation or {}).get("unreachable", []):
+        yield f"{listed_with_and(away)} could not be reached and may hold other versions."
+
+
+def _draw(run: Invocation, events: list[NodeEvent], names: Sequence[str]) -> None:
+    drawn = []
+    for event in events:
+        fields = {name: it for name, it in event.fields.items() if name not in ("key", "keys")}
+        drawn.append(replace(event, fields=fields))
+    for line in timeline_text(drawn, names).splitlines():
+        run.out.line(one_line(line.encode()) if not run.out.is_terminal else line)

@@ -1,0 +1,120 @@
+"""Every command by name: the module it lives in, and the line that `kvctl --help` shows of it.
+
+A command's module is imported only when the command runs, because `kvctl get` should not pay for
+the imports of all others. So the summaries stand here a second time; a test compares them with the
+commands' own.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Entry(NamedTuple):
+    """Where a command lives."""
+
+    module: str
+    summary: str
+    is_group: bool
+    """Whether the module's commands are commands of this one."""
+    usual: str
+    """Of a group, the command that runs if none is named; "" if one has to be."""
+    only_reads: bool
+
+
+_TABLE = """
+Clusters
+    up          cluster      Start a cluster, creating it if it does not exist.
+    down        cluster      Stop a cluster; add --purge to delete its data.
+    ls*         cluster      List the clusters on this machine.
+    doctor      cluster      Diagnose leftover or corrupt state; --fix repairs it.
+    gateway     gateway/     Serve the cluster to Redis clients.
+    exec        exec         Run a command with the cluster's environment variables set.
+    config      config/      Validate, show, change and explain settings.
+Nodes
+    status*     status       Show the state and health of each node.
+    start       lifecycle    Start nodes and wait until they are ready.
+    stop        lifecycle    Stop nodes gracefully.
+    restart     lifecycle    Stop nodes gracefully and start them again.
+    kill        lifecycle    Kill nodes immediately (SIGKILL).
+    pause       lifecycle    Suspend nodes so that they stop responding (SIGSTOP).
+    resume      lifecycle    Resume paused nodes (SIGCONT).
+    wipe        lifecycle    Erase the data of nodes and restart them empty.
+    autoscale   autoscale/   Scale the cluster automatically with load.
+    node        node/        Add, remove, replace and resize nodes.
+Data
+    put         put          Store a value under a key.
+    get*        get          Print the value of a key.
+    del         put          Delete a key.
+    scan*       scan         List keys and values, optionally by prefix.
+    conflicts*  conflicts    List keys that have conflicting versions (siblings).
+    resolve     conflicts    Replace a key's siblings with a single value.
+    load        load_dump    Import records from JSON, JSON Lines, CSV or TSV.
+    dump*       load_dump    Export all records as JSON Lines or CSV.
+    backup      backup       Back up all records, including siblings, to a directory.
+    restore     backup       Restore a backup into a cluster.
+Network
+    partition   faults       Partition the network between groups of nodes.
+    isolate     faults       Disconnect a node from its peers, in one or both directions.
+    link        faults       Add latency, message loss or cuts to individual links.
+    faults*     faults       List active faults and how many messages each affected.
+    heal        faults       Remove one or all injected faults.
+Replication
+    hints       repair       Show the hints stored for unreachable nodes.
+    handoff     repair       Deliver pending hints now and wait until none remain.
+    merkle*     repair       Compare two nodes' Merkle trees without repairing them.
+    repair      repair       Run anti-entropy repair to synchronize replicas.
+Inspection and testing
+    dashboard*  dashboard    Monitor the cluster and inject faults in a terminal UI.
+    ring*       ring         Show each node's share of the token ring.
+    where*      ring         Show the replicas and fallback nodes for a key.
+    why*        why          Explain the write history of a key.
+    gossip*     gossip       Show which peers each node considers up, suspect or down.
+    wait*       gossip       Wait until the cluster meets a condition.
+    logs*       logs         Print node logs in chronological order.
+    events*     logs         Print structured node events in chronological order.
+    watch*      watch        Stream changes to keys as they happen.
+    metrics*    metrics      Print node metrics in OpenMetrics format.
+    check       check        Test a store's consistency guarantees under injected faults.
+    bench       bench        Measure throughput and latency, verifying every read.
+    lab         lab/open     Step through a simulated cluster one message at a time.
+Demos
+    demo        demo         Run a guided failure demo, or list the demos.
+    run         demo         Run a scenario file.
+Help
+    help*       help         Read a manual page, or list all pages.
+    version*    help         Print the kvctl, data format and protocol versions.
+Shell
+    completion* completion/  Set up shell completion for bash, zsh or fish.
+    schema*     schema       Print the JSON Schema of a command's -o json output.
+"""
+"""Name, module in `kvctl.cli.commands` and summary. A star: it changes
+nothing, whatever its options. A slash: it is a group."""
+
+
+def _read(table: str) -> dict[str, dict[str, Entry]]:
+    sections: dict[str, dict[str, Entry]] = {}
+    for line in table.strip().splitlines():
+        if not line.startswith(" "):
+            section = sections[line] = {}
+            continue
+        name, place, summary = line.split(maxsplit=2)
+        module, group, usual = place.partition("/")
+        entry = Entry(
+            f"kvctl.cli.commands.{module}", summary, bool(group), usual, name.endswith("*")
+        )
+        section[name.rstrip("*")] = entry
+    return sections
+
+
+SECTIONS = _read(_TABLE)
+"""Title in `kvctl --help` → command → where it lives."""
+COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
+ALIASES: dict[str, tuple[str, ...]] = {
+    "delete": ("del",),
+    "health": ("status", "--check"),
+    "list": ("ls",),
+    "ps": ("status",),
+    "rm": ("del",),
+}
+"""Names from other tools → the command here."""

@@ -1,0 +1,1 @@
+"""Human-readable output that several commands share."""

@@ -1,0 +1,104 @@
+"""What became of the records of a `load` or a `restore`: refusals, the sum, the exit code."""
+
+from __future__ import annotations
+
+import signal
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import chain, islice
+
+from kvctl.cli.context import Invocation
+from kvctl.cli.error_handler import print_error_document
+from kvctl.errors import ExitCode, exit_code_of
+from kvctl.terminal.streams import print_error
+from kvctl.transfer.entries import Entry, InputReport
+from kvctl.transfer.loader import Loader
+from kvctl_node.errors import StoreError
+
+
+class Outcome:
+    """Prints it."""
+
+    def __init__(self, run: Invocation) -> None:
+        self._out = run.out
+        self.input = InputReport()
+
+    def on_refusal(self, number: int, key: str, error: StoreError) -> None:
+        """Print an error document for a failed record. Text output groups failures at the end."""
+        if self._out.is_json:
+            code = int(exit_code_of(error))
+            print_error_document(code, error.kind, error.message, error.hint, line=number, key=key)
+
+    def described(self, entries: Iterator[Entry]) -> Iterator[Entry]:
+        """Yield the entries, and print how the input is interpreted as soon as that is known."""
+        first = list(islice(entries, 1))
+        if self.input.description:
+            self._out.note(self.input.description)
+        yield from chain(first, entries)
+
+    @contextmanager
+    def summed_up(self, loader: Loader) -> Iterator[None]:
+        """After the block, print how many records were stored, refused or left in doubt. That is
+        so after a failure, too, if the load had got to a record."""
+        try:
+            with _draining_on_interrupt(loader):
+                yield
+        except KeyboardInterrupt:
+            self._out.note("interrupted")
+            self._sum_up(loader)
+            raise
+        except StoreError:
+            if any(loader.counts().values()):
+                self._sum_up(loader)
+            raise
+        self._sum_up(loader)
+
+    def _sum_up(self, loader: Loader) -> None:
+        report, problems = self.input, loader.problems.lines()
+        if self._out.is_json:
+            details = {
+                "format": report.format or None,
+                "header": report.header,
+                "key_column": report.key_column,
+                "value_column": report.value_column,
+                "problems": problems or None,
+            }
+            known = {name: value for name, value in details.items() if value is not None}
+            self._out.json_line({**loader.counts(), "seconds": round(loader.seconds, 3), **known})
+        else:
+            for problem in problems:
+                print_error(problem)
+            for hint in loader.hints:
+                self._out.note(f"hint: {hint}")
+        self._out.note(loader.summary())
+        for name in sorted(report.ignored_fields):
+            self._out.warn(f"ignored unknown field {name!r} in some records")
+        for warning, hint in report.warnings.items():
+            self._out.warn(warning, hint)
+
+
+@contextmanager
+def _draining_on_interrupt(loader: Loader) -> Iterator[None]:
+    """Make the first Ctrl-C wait for the writes in flight. A second one stops immediately."""
+
+    def on_interrupt(*_: object) -> None:
+        if not loader.interrupt():
+            raise KeyboardInterrupt
+
+    is_main = threading.current_thread() is threading.main_thread()
+    if not is_main or signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
+        yield
+        return
+    signal.signal(signal.SIGINT, on_interrupt)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def exit_code(loader: Loader) -> ExitCode:
+    """Of a load that came to its end."""
+    if loader.refused or loader.differing:
+        return ExitCode.NO
+    return ExitCode.INDETERMINATE if loader.indeterminate else ExitCode.DONE

@@ -1,0 +1,183 @@
+"""A condition on a command's output, and the verdict if it does not hold.
+
+A step has two kinds of conditions. `check` is a claim of the scenario: if it fails, the scenario is
+refuted. `require` is needed for the claims to mean anything, such as a fault that really stopped
+messages: if it fails, the scenario is undecided. It is undecided, too, if the output lacks the
+value that a condition asks for.
+"""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Callable
+from enum import StrEnum
+from typing import Any
+
+import msgspec
+from msgspec import UNSET, UnsetType
+
+from kvctl.demos.selectors import NothingThereError, check_selection, select
+from kvctl.demos.variables import Variables
+from kvctl.errors import ExitCode
+from kvctl_node.errors import ConfigError
+
+
+class Verdict(StrEnum):
+    """The result of a check, and of a whole scenario."""
+
+    HOLDS = "holds"
+    NO = "no"
+    UNDECIDED = "undecided"
+
+    @property
+    def exit_code(self) -> ExitCode:
+        return _EXIT_CODES[self]
+
+
+_EXIT_CODES = {
+    Verdict.HOLDS: ExitCode.DONE,
+    Verdict.NO: ExitCode.NO,
+    Verdict.UNDECIDED: ExitCode.UNDECIDED,
+}
+
+
+class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """An assertion about a command's output: a `claim`, a `value` and exactly one comparison."""
+
+    claim: str
+    """Statement that the check verifies, shown in the transcript."""
+    value: str
+    """Selector for the value to check, such as `siblings[0].value`."""
+    equals: Any = UNSET
+    """The value must equal this."""
+    differs_from: Any = UNSET
+    """The value must not equal this."""
+    any_order: list[Any] | UnsetType = UNSET
+    """The value must be a list of exactly these elements, in any order."""
+    contains: Any = UNSET
+    """The value must be a list with this element or a string with this substring."""
+    lacks: Any = UNSET
+    """The value must be a list without this element or a string without this substring."""
+    at_least: int | float | UnsetType = UNSET
+    """Inclusive lower bound for the value."""
+    at_most: int | float | UnsetType = UNSET
+    """Inclusive upper bound for the value."""
+    less_than: str | UnsetType = UNSET
+    """Selector for another number in the same output, which must be greater than the value."""
+
+    @property
+    def comparison(self) -> tuple[str, Any]:
+        """Its name, and what is expected. Raises `ConfigError` unless there is just one."""
+        found = {name: getattr(self, name) for name in _COMPARISONS}
+        given = [(name, expected) for name, expected in found.items() if expected is not UNSET]
+        if len(given) != 1:
+            raise ConfigError(
+                f"check {self.claim!r} must have exactly one comparison, but has {len(given)}",
+                hint=f"use one of: {', '.join(_COMPARISONS)}",
+            )
+        return given[0]
+
+    def validate(self) -> None:
+        """Raises `ConfigError`, or `SelectionSyntaxError`, when the check makes no sense."""
+        if not self.claim.strip():
+            raise ConfigError(
+                "check has an empty `claim`",
+                hint="describe what the check verifies in one sentence",
+            )
+        name, expected = self.comparison
+        for selection in (self.value, expected) if name == "less_than" else (self.value,):
+            check_selection(selection.replace("$", ""))
+
+    def texts(self) -> list[str]:
+        """All texts that may contain variables."""
+        return [self.claim, self.value, *_strings(self.comparison[1])]
+
+
+class CheckResult(msgspec.Struct, frozen=True):
+    """The result of one check in a demo or scenario."""
+
+    step: int
+    """Step number, starting at 1."""
+    claim: str
+    """Description of what the check asserts."""
+    verdict: Verdict
+    """`holds` if the check passed, `no` if it failed, or `undecided` if it was inconclusive."""
+    found: Any = None
+    """The value that the check selected from the command's output."""
+    problem: str = ""
+    """Why the check did not pass; empty if it passed."""
+
+
+def _numbers(compare: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool]:
+    """The comparison, which does not hold of what is no number."""
+    return lambda found, expected: (
+        _is_number(found) and _is_number(expected) and compare(found, expected)
+    )
+
+
+def _is_number(value: Any) -> bool:
+    return isinstance(value, int | float) and not isinstance(value, bool)
+
+
+def _has(found: list[Any] | str, it: Any) -> bool:
+    """In a text, what is no text itself is looked for as JSON writes it: a number by its digits."""
+    if isinstance(found, str) and not isinstance(it, str):
+        it = msgspec.json.encode(it).decode()
+    return it in found
+
+
+def _sorted(values: list[Any]) -> list[bytes]:
+    """Values of any kind in one order: that of their encoding."""
+    return sorted(msgspec.json.encode(value) for value in values)
+
+
+_COMPARISONS: dict[str, tuple[str, Callable[[Any, Any], bool]]] = {
+    "equals": ("{}", operator.eq),
+    "differs_from": ("anything but {}", operator.ne),
+    "any_order": (
+        "{} in any order",
+        lambda found, these: isinstance(found, list) and _sorted(found) == _sorted(these),
+    ),
+    "contains": (
+        "a value containing {}",
+        lambda found, it: isinstance(found, list | str) and _has(found, it),
+    ),
+    "lacks": (
+        "a value not containing {}",
+        lambda found, it: isinstance(found, list | str) and not _has(found, it),
+    ),
+    "at_least": ("at least {}", _numbers(operator.ge)),
+    "at_most": ("at most {}", _numbers(operator.le)),
+    "less_than": ("less than {}", _numbers(operator.lt)),
+}
+"""Comparison → the words after 'expected', and whether it holds."""
+
+
+def judge(
+    check: Check, document: Any, variables: Variables, *, step: int, refutes: bool
+) -> CheckResult:
+    """Compare a command's output with a check; if it `refutes`, a failure is a No."""
+    claim = variables.fill(check.claim)
+    try:
+        found = select(document, variables.fill(check.value))
+        comparison, expected = check.comparison
+        expected = variables.fill_all(expected)
+        if comparison == "less_than":
+            expected = select(document, expected)
+    except NothingThereError as error:
+        return CheckResult(
+            step, claim, Verdict.UNDECIDED, None, f"cannot evaluate the check: {error.message}"
+        )
+    words, holds = _COMPARISONS[comparison]
+    if holds(found, expected):
+        return CheckResult(step, claim, Verdict.HOLDS, found)
+    problem = f"expected {words.format(msgspec.json.encode(expected).decode())}"
+    return CheckResult(step, claim, Verdict.NO if refutes else Verdict.UNDECIDED, found, problem)
+
+
+def _strings(value: Any) -> list[str]:
+    if isinstance(value, str):
+        return [value]
+    if isinstance(value, list):
+        return [text for one in value for text in _strings(one)]
+    return []

@@ -1,0 +1,151 @@
+"""Printing a play: explanations, commands, outputs, results, verdict.
+
+All of it goes to standard output in the order in which it happens. Colours carry no information of
+their own. With `--step` the narrator waits for Enter before each step, until the input ends.
+Below a command, every line that the command did not print is a `#` comment.
+"""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import textwrap
+from collections.abc import Sequence
+
+from kvctl.demos.assertions import CheckResult, Verdict
+from kvctl.demos.runner import Audience, Result, check_label, explained
+from kvctl.demos.scenario import Question, Scenario
+from kvctl.terminal.output import Output
+from kvctl.terminal.streams import write_stderr
+from kvctl.text.durations import format_duration
+from kvctl.text.escaping import printable
+
+WIDTH_MAX = 88
+_INDENT = "       "
+_TAB = "\t"
+"""Separates the columns of a command that prints lines."""
+_COLORS = {
+    Verdict.HOLDS: 32,
+    Verdict.NO: 31,
+    Verdict.UNDECIDED: 33,
+}
+"""Green, red and yellow, as terminals number them."""
+
+
+class Narrator(Audience):
+    """Tells a play to people."""
+
+    def __init__(self, out: Output, *, by_step: bool) -> None:
+        self._out = out
+        self._by_step = by_step
+        columns = shutil.get_terminal_size((WIDTH_MAX, 24)).columns
+        self._width = max(40, min(columns, WIDTH_MAX))
+        self._head = ""
+        """The number of a step without an explanation, printed before its command."""
+
+    def opening(self, scenario: Scenario, stage: Sequence[str]) -> None:
+        """Title, question, and sentences about the cluster it is played on."""
+        self._line(self._style(scenario.title, bold=True))
+        if scenario.question:
+            self._paragraphs(scenario.question, "")
+        self._line("")
+        for sentence in stage:
+            self._paragraphs(sentence, "")
+        self._paragraphs("Lines that start with # are commentary, not command output.", "")
+
+    def on_step(self, number: int, total: int, words: str) -> None:
+        if self._by_step and number > 1:
+            self._wait_for_enter()
+        self._line("")
+        label = f"{f'{number}/{total}':<{len(_INDENT)}}"
+        self._head = "" if words else label
+        if words:
+            self._paragraphs(words, label)
+
+    def on_command(self, line: str, waits_s: float) -> None:
+        if not self._head:
+            self._line("")
+        retries = f"  # retried for up to {format_duration(waits_s)}" if waits_s else ""
+        shown = self._style(f"$ {line}", bold=True) + (retries and self._style(retries, dim=True))
+        self._line(f"{self._head or _INDENT}{shown}")
+        self._head = ""
+
+    def on_output(self, lines: Sequence[str]) -> None:
+        for line in lines:
+            self._line(f"{_INDENT}{printable(line, keep=_TAB)}")
+
+    def on_notes(self, notes: Sequence[str]) -> None:
+        for note in notes:
+            self._comment(note)
+
+    def on_result(self, result: CheckResult) -> None:
+        self._comment(f"{check_label(result)}: {result.claim}", _COLORS[result.verdict])
+        if result.verdict is not Verdict.HOLDS:
+            self._comment(f"  {explained(result)}")
+
+    def closing(
+        self, result: Result, conclusion: str, quiz: Sequence[Question], *, by_hand: bool
+    ) -> None:
+        """The verdict, the conclusion, and the questions with their answers.
+
+        `by_hand`: wait for Enter before each answer.
+        """
+        self._line("")
+        verdict = self._style(
+            result.verdict.value.upper(), color=_COLORS[result.verdict], bold=True
+        )
+        reason = printable(result.reason)
+        self._line(f"verdict: {verdict}, {reason} ({format_duration(result.seconds)})")
+        if conclusion:
+            self._paragraphs(conclusion, "")
+            for question in quiz:
+                self._line("")
+                self._paragraphs(question.ask, "question: ")
+                if by_hand:
+                    write_stderr("          Press Enter to see the answer ")
+                    sys.stdin.readline()
+                self._paragraphs(question.answer, "answer:   ")
+
+    def _wait_for_enter(self) -> None:
+        write_stderr(f"\n{_INDENT}Press Enter to continue or Ctrl-C to quit ")
+        if not sys.stdin.readline():
+            self._by_step = False
+            write_stderr("\n")
+
+    def _comment(self, text: str, color: int = 0) -> None:
+        """Print commentary, wrapped so that every line starts with `#`."""
+        for line in textwrap.wrap(
+            printable(text.replace(_TAB, "  ")),
+            self._width - len(_INDENT),
+            initial_indent="# ",
+            subsequent_indent="#     ",
+            break_long_words=False,
+            break_on_hyphens=False,
+        ):
+            self._line(f"{_INDENT}{self._style(line, color=color, dim=not color)}")
+
+    def _paragraphs(self, text: str, head: str) -> None:
+        """Text in paragraphs, wrapped; `head` stands before the first, the rest is indented."""
+        blank = " " * len(head)
+        for number, paragraph in enumerate(text.strip().split("\n\n")):
+            if number:
+                self._line("")
+            for line in textwrap.wrap(
+                printable(" ".join(paragraph.split())),
+                self._width,
+                initial_indent=blank if number else head,
+                subsequent_indent=blank,
+                break_on_hyphens=False,
+            ):
+                self._line(line)
+
+    def _line(self, text: str) -> None:
+        """Print a line. Only the colours given here are control characters in it."""
+        self._out.write(text.encode() + b"\n")
+
+    def _style(self, text: str, *, color: int = 0, bold: bool = False, dim: bool = False) -> str:
+        text = printable(text)
+        codes = [str(code) for code in (color, 1 * bold, 2 * dim) if code]
+        if not self._out.color or not codes:
+            return text
+        return f"\x1b[{';'.join(codes)}m{text}\x1b[0m"

@@ -1,0 +1,34 @@
+"""The scenarios that are shipped: every file in `scenarios/`, by its name."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from kvctl.demos.scenario import Scenario, parse_scenario
+from kvctl_node.config.unknown_names import did_you_mean
+from kvctl_node.errors import InvalidRequestError
+
+COURSE = (
+    *("clocks", "quorums", "partition", "strict-vs-sloppy", "handoff"),
+    *("deletes", "merkle", "two-observers", "truncation", "grow", "replace", "data-centers"),
+)
+"""All of them in the order in which one explains the next."""
+_FOLDER = Path(__file__).parent / "scenarios"
+
+
+def scenario_names() -> list[str]:
+    return sorted(file.stem for file in _FOLDER.glob("*.toml"))
+
+
+def shipped_scenario(name: str) -> Scenario:
+    """Load one. Raises `InvalidRequestError` if there is none of that name."""
+    return parse_scenario(scenario_text(name), source=name, name=name)
+
+
+def scenario_text(name: str) -> str:
+    """The file as it is, to read or to change. Raises `InvalidRequestError`."""
+    names = scenario_names()
+    if name not in names:
+        hint = did_you_mean(name, names) or f"choose one of: {', '.join(names)}"
+        raise InvalidRequestError(f"unknown demo {name!r}", hint=hint)
+    return (_FOLDER / f"{name}.toml").read_text(encoding="utf-8")

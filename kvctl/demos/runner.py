@@ -1,0 +1,282 @@
+"""Playing a scenario: one command after the other, up to a verdict.
+
+    every check held, every requirement was met                    holds
+    a claim was refuted                                            no         (the play ends there)
+    a requirement was not met, a command could not be run, or
+    there was nothing to look at                                   undecided  (the play ends there)
+
+Undecided is a verdict of its own, because some plays prove nothing: a partition that stopped no
+message, a read that found nothing. A step with `within` repeats its command until all checks hold,
+and fails after that time.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from kvctl.demos.assertions import CheckResult, Verdict, judge
+from kvctl.demos.executor import CommandResult, Execute
+from kvctl.demos.rendering import brief, input_note, transcript
+from kvctl.demos.scenario import Scenario, Step
+from kvctl.demos.selectors import NothingThereError, select
+from kvctl.demos.variables import Variables
+from kvctl.errors import ExitCode
+from kvctl.text.escaping import command
+
+REPEAT_PAUSE_S = 0.1
+NOT_RUN = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, ExitCode.TIMED_OUT)
+"""Exit codes that say nothing about the store: the command was wrong, or could not run."""
+READING_COMMANDS = ("get", "scan", "dump", "conflicts")
+_EXIT_LABELS: dict[int, str] = {
+    ExitCode.DONE: "success",
+    ExitCode.NO: "negative result",
+    ExitCode.USAGE: "usage error",
+    ExitCode.UNAVAILABLE: "unavailable",
+    ExitCode.INDETERMINATE: "outcome unknown",
+    ExitCode.UNREACHABLE: "cluster unreachable",
+    ExitCode.CONFLICT: "unresolved siblings",
+    ExitCode.UNDECIDED: "inconclusive",
+    ExitCode.FAILED: "kvctl failed",
+    ExitCode.TIMED_OUT: "timed out",
+}
+_CHECK_LABELS = {Verdict.HOLDS: "passed", Verdict.NO: "failed", Verdict.UNDECIDED: "inconclusive"}
+
+
+class Result(msgspec.Struct, frozen=True):
+    """The result of a demo or scenario, as printed by `-o json`."""
+
+    scenario: str
+    """Name of the demo or scenario."""
+    verdict: Verdict
+    """`holds` if the scenario passed, `no` if it failed, or `undecided` if it was inconclusive."""
+    reason: str
+    """Reason for the verdict."""
+    steps: int
+    """Number of steps that were run."""
+    checks: list[CheckResult]
+    seconds: float
+    """Elapsed time in seconds."""
+
+
+class Audience:
+    """Is told of everything that happens in a play, in order. This one says nothing."""
+
+    def on_step(self, number: int, total: int, words: str) -> None:
+        """A step begins; may take its time."""
+
+    def on_command(self, line: str, waits_s: float) -> None:
+        """A command is about to run; it is repeated for `waits_s` seconds at most."""
+
+    def on_output(self, lines: Sequence[str]) -> None:
+        """Show lines that the command printed on its last attempt."""
+
+    def on_notes(self, notes: Sequence[str]) -> None:
+        """Show commentary on the command, marked so that it cannot be mistaken for output."""
+
+    def on_result(self, result: CheckResult) -> None:
+        """Something was checked."""
+
+
+class _Look(NamedTuple):
+    """The result of running a step's command once."""
+
+    outcome: CommandResult
+    results: list[CheckResult]
+    names: dict[str, Any]
+
+    @property
+    def is_as_wanted(self) -> bool:
+        return all(result.verdict is Verdict.HOLDS for result in self.results)
+
+
+class Runner:
+    """Plays one scenario, once."""
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        execute: Execute,
+        audience: Audience,
+        *,
+        keys: dict[str, str],
+        clock: Callable[[], float] = time.monotonic,
+        pause: Callable[[float], None] = time.sleep,
+        simulated: bool = False,
+    ) -> None:
+        """`keys`: what the scenario's key names stand for. `clock` in monotonic seconds; `pause`
+        waits that many before a command is repeated. `simulated`: the lab runs the commands.
+        """
+        self._scenario = scenario
+        self._execute = execute
+        self._audience = audience
+        self._variables = Variables(keys)
+        self._clock = clock
+        self._pause = pause
+        self._simulated = simulated
+        self._results: list[CheckResult] = []
+        self._done: set[tuple[str, bytes]] = set()
+        """The command line and standard input of each step that passed."""
+
+    def play(self) -> Result:
+        """From the first step to the verdict. Raises `KeyboardInterrupt`."""
+        began_s = self._clock()
+        steps = self._scenario.steps
+        played = 0
+        for number, step in enumerate(steps, start=1):
+            played = number
+            self._audience.on_step(number, len(steps), self._variables.fill(step.say))
+            if step.run and not self._play_step(number, step):
+                break
+        verdict, reason = self._verdict()
+        return Result(
+            scenario=self._scenario.name,
+            verdict=verdict,
+            reason=reason,
+            steps=played,
+            checks=self._results,
+            seconds=round(self._clock() - began_s, 3),
+        )
+
+    def conclusion(self) -> str:
+        """What follows from the play that is over, with its variables; "" unless it holds."""
+        holds = self._verdict()[0] is Verdict.HOLDS
+        return self._variables.fill(self._scenario.conclusion) if holds else ""
+
+    def tidy_up(self) -> list[str]:
+        """Run the `[[finally]]` steps. Returns a sentence for each that failed.
+
+        A step is left out if a variable in it was never set, because then there is nothing to undo,
+        or if the play has already run the same command with the same input.
+        """
+        problems = []
+        for step in self._scenario.finally_:
+            if not step.run:
+                continue
+            try:
+                arguments = [self._variables.fill(word) for word in step.arguments]
+                stdin = self._input_of(step)
+            except KeyError:
+                continue
+            line = command("kvctl", *arguments)
+            if (line, stdin) in self._done:
+                continue
+            self._audience.on_command(line, 0.0)
+            if stdin:
+                self._audience.on_notes([input_note(stdin)])
+            outcome = self._execute(arguments, stdin)
+            self._show(outcome, arguments, None)
+            if outcome.code != (step.exit or ExitCode.DONE):
+                problems.append(f"cleanup command `{line}` exited with code {outcome.code}")
+        return problems
+
+    def _input_of(self, step: Step) -> bytes:
+        return b"" if step.input is None else step.input.render(self._variables)
+
+    def _play_step(self, number: int, step: Step) -> bool:
+        """Run a step's command until all checks hold; False if the play ends here."""
+        arguments = [self._variables.fill(word) for word in step.arguments]
+        line = command("kvctl", *arguments)
+        self._audience.on_command(line, step.within_s)
+        stdin = self._input_of(step)
+        if stdin:
+            self._audience.on_notes([input_note(stdin)])
+        look = self._look(number, step, arguments, stdin)
+        deadline_s = self._clock() + step.within_s
+        while not look.is_as_wanted and self._clock() < deadline_s:
+            self._pause(REPEAT_PAUSE_S)
+            look = self._look(number, step, arguments, stdin)
+        show = None if step.show is None else [self._variables.fill(one) for one in step.show]
+        self._show(look.outcome, arguments, show)
+        self._variables.update(look.names)
+        shown = [one for one in look.results if one.claim != _ran(arguments)]
+        for result in shown if look.is_as_wanted else look.results:
+            self._results.append(result)
+            self._audience.on_result(result)
+        if look.is_as_wanted:
+            self._done.add((line, stdin))
+        return look.is_as_wanted
+
+    def _show(
+        self, outcome: CommandResult, arguments: Sequence[str], show: Sequence[str] | None
+    ) -> None:
+        output, notes = transcript(outcome, arguments, show, simulated=self._simulated)
+        self._audience.on_output(output)
+        self._audience.on_notes(notes)
+
+    def _look(self, number: int, step: Step, arguments: Sequence[str], stdin: bytes) -> _Look:
+        """Run the command once and check its output."""
+        outcome = self._execute(arguments, stdin)
+        document = outcome.document(arguments)
+        results = [_judge_exit(number, step, arguments, outcome)]
+        names: dict[str, Any] = {}
+        if results[0].verdict is not Verdict.HOLDS:
+            return _Look(outcome, results, names)
+        for name, selection in step.let.items():
+            try:
+                names[name] = select(document, self._variables.fill(selection))
+            except NothingThereError as error:
+                reason = f"cannot set variable {name!r}: {error.message}"
+                results.append(
+                    CheckResult(number, _ran(arguments), Verdict.UNDECIDED, None, reason)
+                )
+                return _Look(outcome, results, names)
+        variables = Variables(self._variables | names)
+        for check in step.require:
+            results.append(judge(check, document, variables, step=number, refutes=False))
+        if all(result.verdict is Verdict.HOLDS for result in results):
+            for check in step.check:
+                results.append(judge(check, document, variables, step=number, refutes=True))
+        return _Look(outcome, results, names)
+
+    def _verdict(self) -> tuple[Verdict, str]:
+        for verdict in (Verdict.NO, Verdict.UNDECIDED):
+            for result in self._results:
+                if result.verdict is verdict:
+                    where = f"{check_label(result)} in step {result.step}"
+                    return verdict, f"{where}: {result.claim}; {explained(result)}"
+        if not any(step.check or step.exit is not None for step in self._scenario.steps):
+            return Verdict.UNDECIDED, "the scenario has no checks, so nothing was tested"
+        count = len(self._results)
+        return Verdict.HOLDS, "1 check passed" if count == 1 else f"all {count} checks passed"
+
+
+def check_label(result: CheckResult) -> str:
+    """Return `check passed`, `check failed` or `check inconclusive`."""
+    return f"check {_CHECK_LABELS[result.verdict]}"
+
+
+def explained(result: CheckResult) -> str:
+    """What was expected, and what was found instead."""
+    return result.problem + ("" if result.found is None else f", got {brief(result.found)}")
+
+
+def _ran(arguments: Sequence[str]) -> str:
+    """The claim about a command whose step says nothing about its exit code."""
+    return f"`{command('kvctl', *arguments[:2])}` succeeds"
+
+
+def _judge_exit(
+    number: int, step: Step, arguments: Sequence[str], outcome: CommandResult
+) -> CheckResult:
+    """Whether the exit code is the one in the scenario; if there is none, whether it is 0."""
+    wanted = ExitCode.DONE if step.exit is None else step.exit
+    claim = _ran(arguments)
+    if step.exit is not None:
+        claim = f"`{arguments[0]}` exits with code {_labeled(wanted, arguments)}"
+    if outcome.code == wanted:
+        return CheckResult(number, claim, Verdict.HOLDS, outcome.code)
+    read_nothing = arguments[0] in READING_COMMANDS and outcome.code == ExitCode.UNAVAILABLE
+    says_nothing = step.exit is None or outcome.code in NOT_RUN or read_nothing
+    problem = f"expected exit code {int(wanted)}, got {_labeled(outcome.code, arguments)}"
+    verdict = Verdict.UNDECIDED if says_nothing else Verdict.NO
+    return CheckResult(number, claim, verdict, None, problem)
+
+
+def _labeled(code: int, arguments: Sequence[str]) -> str:
+    is_missing_key = code == ExitCode.NO and arguments[0] == "get"
+    label = "key not found" if is_missing_key else _EXIT_LABELS.get(code)
+    return f"{int(code)} ({label})" if label else str(int(code))

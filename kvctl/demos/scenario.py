@@ -1,0 +1,367 @@
+"""A scenario file: its fields, and the errors in it, each with its step and line.
+
+    title = "Both sides of a cut network take writes"
+    summary = "one line for the list"
+    keys = ["cart"]                      # $cart: a key nobody else uses
+
+    [cluster]                            # what it is played on; all of it optional
+    nodes = 5
+    mode = "sloppy"
+
+    [[step]]
+    say = "Who owns the key?"
+    run = "kvctl where $cart -o json"
+    let = { a = "primaries[0]" }         # from here on $a is the first owner
+
+    [[step]]
+    run = "kvctl faults -o json"
+    within = "10s"                       # repeated until the checks hold, for 10 seconds at most
+    require = [{ claim = "the cut hit messages", value = "sum(faults[*].hits)", at_least = 1 }]
+
+The module `check` explains `check` and `require`, `selection` explains `value`. `exit` is a claim
+about the exit code. Without it, any code but 0 means that the scenario could not be played.
+`[[finally]]` steps undo changes to a cluster that existed before.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable, Iterable
+from functools import partial
+from itertools import chain
+from pathlib import Path
+
+import msgspec
+
+from kvctl.cli.app import check_options
+from kvctl.cli.registry import COMMANDS
+from kvctl.cli.suggestions import hint_for_command
+from kvctl.cluster.config.up_options import UpOptions, new_config
+from kvctl.demos.assertions import Check
+from kvctl.demos.selectors import check_selection
+from kvctl.demos.variables import NAME, Variables, names_in
+from kvctl.text.durations import parse_duration
+from kvctl.text.escaping import printable
+from kvctl_node.config import ClusterConfig, LimitsConfig, RepairConfig, StorageConfig, TimingConfig
+from kvctl_node.config.documents import UNREADABLE, plain_text, read_toml, why_unreadable
+from kvctl_node.config.unknown_names import hint_for_name, plain_reason
+from kvctl_node.errors import ConfigError, StoreError
+
+STEPS_MAX = 200
+SCENARIO_BYTES_MAX = 1024 * 1024
+LINES_MAX = 100_000
+COUNTER = "n"
+REFUSED_COMMANDS = ("up", "down", "demo", "run", "dashboard", "autoscale")
+"""Commands that start or stop a cluster, play another scenario, or do not end."""
+ENDLESS_OPTIONS = ("-f", "--follow", "--watch")
+
+_HEADER = re.compile(r"^[ \t]*\[\[[ \t]*(step|finally)[ \t]*\]\]", re.MULTILINE)
+_PLACE = re.compile(r" - at `\$\.(step|finally)\[(\d+)\](.*)`$")
+
+
+class ScenarioError(ConfigError):
+    """A scenario file cannot be read, or contains an error."""
+
+
+class Lines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Generated lines for a command's standard input."""
+
+    count: int
+    """Number of lines, from 1 to 100,000."""
+    line: str
+    """Template for each line. `$n` is the line number, starting at 1."""
+
+    def render(self, variables: Variables) -> bytes:
+        return b"".join(
+            Variables(variables | {COUNTER: number}).fill(self.line).encode() + b"\n"
+            for number in range(1, self.count + 1)
+        )
+
+
+class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A step has narration, a command with optional checks, or both."""
+
+    say: str = ""
+    """Narration to print before the command runs."""
+    run: str = ""
+    """Command to run, starting with `kvctl`. Pipes and redirection are not supported."""
+    exit: int | None = None
+    """Expected exit code. If omitted, a nonzero exit code makes the run inconclusive."""
+    let: dict[str, str] = {}
+    """Variables to set from the output, as `name = "selector"` pairs."""
+    check: list[Check] = []
+    """Assertions about the output. If one fails, the scenario fails."""
+    require: list[Check] = []
+    """Preconditions for the checks. If one is not met, the run is inconclusive."""
+    within: str = ""
+    """How long to retry the command until the step passes, such as `10s` (default: no retries)."""
+    show: list[str] | None = None
+    """Selectors for JSON fields to summarize in place of the output. `[]` hides the output."""
+    input: Lines | None = None
+    """Lines to send to the command's standard input."""
+
+    @property
+    def arguments(self) -> list[str]:
+        """The command line after `kvctl`, variables and all. Raises `ConfigError`."""
+        try:
+            words = shlex.split(self.run)
+        except ValueError as error:
+            raise ConfigError(
+                f"cannot parse command {self.run!r}: {_lowered(str(error))}"
+            ) from error
+        if words[:1] != ["kvctl"] or len(words) < 2:
+            raise ConfigError(
+                f"{self.run!r} is not a kvctl command",
+                hint="write the full command, such as `kvctl get $cart`",
+            )
+        return words[1:]
+
+    @property
+    def within_s(self) -> float:
+        """How long the command may be repeated until all checks hold; 0: it runs once."""
+        return parse_duration(self.within, option="within") if self.within else 0.0
+
+    def validate(self, known: set[str]) -> None:
+        """Check one step, given the variables that are `known`; adds its own. `ConfigError`."""
+        if not self.run:
+            if not self.say:
+                raise ConfigError("a step must have `say` or `run`")
+            if self.let or self.check or self.require or self.exit is not None:
+                raise ConfigError(
+                    "a step with `let`, `check`, `require` or `exit` must also have `run`"
+                )
+        else:
+            _check_command(self.arguments)
+        checks = (*self.check, *self.require)
+        _check_names((self.say, self.run), known)
+        later = [*self.let.values(), *(self.show or ()), *chain(*(one.texts() for one in checks))]
+        _check_names(later, known | self.let.keys())
+        for name, selection in self.let.items():
+            _check_name(name, "variable")
+            check_selection(selection.replace("$", ""))
+        for selection in self.show or ():
+            check_selection(selection.replace("$", ""))
+        for check in checks:
+            check.validate()
+        if self.input is not None:
+            _check_names((self.input.line,), known | {COUNTER})
+            if not 1 <= self.input.count <= LINES_MAX:
+                raise ConfigError(f"`input.count` must be between 1 and {LINES_MAX}")
+        assert self.within_s >= 0  # parses it
+        known.update(self.let)
+
+
+class ScenarioCluster(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The cluster that the scenario needs. See `kvctl help settings` for the subsections."""
+
+    nodes: int = 5
+    """Number of nodes (default: 5)."""
+    replicas: int = 3
+    """Replication factor N (default: 3)."""
+    r: int = 2
+    """Read quorum (default: 2)."""
+    w: int = 2
+    """Write quorum (default: 2)."""
+    mode: str = "sloppy"
+    """Quorum mode: `sloppy` (the default) or `strict`."""
+    dc: dict[str, int] = {}
+    """Number of nodes in each data center. Overrides `nodes`, `replicas`, `r` and `w`."""
+    partitions: int = 1024
+    """Number of token ranges in the ring (default: 1024)."""
+    zone: dict[str, str] = {}
+    """Zone of each node, by node name."""
+    capacity: dict[str, float] = {}
+    """Relative capacity of each node, by node name."""
+    storage: StorageConfig = StorageConfig()
+    """Storage engine settings."""
+    limits: LimitsConfig = LimitsConfig()
+    """Size and rate limits."""
+    timing: TimingConfig = TimingConfig()
+    """Timeouts and intervals."""
+    repair: RepairConfig = RepairConfig()
+    """Anti-entropy repair and tombstone GC settings."""
+
+    def to_config(self) -> ClusterConfig:
+        """The configuration of a cluster made for it. Raises `ConfigError`."""
+        given = msgspec.structs.asdict(self)
+        sections = {name: given.pop(name) for name in ("storage", "limits", "timing", "repair")}
+        if self.dc:  # data centers say how many nodes there are, and how many make a quorum
+            given.update(nodes=None, replicas=None, r=None, w=None)
+        config, _ = new_config("", UpOptions(**given))
+        config = msgspec.structs.replace(config, **sections)
+        config.validate()
+        return config
+
+
+class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A question to the reader at the end of the play, with its answer."""
+
+    ask: str
+    answer: str
+
+
+class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A scenario requires only `title` and `step`."""
+
+    title: str
+    """Heading printed at the start of the run."""
+    steps: list[Step] = msgspec.field(name="step")
+    """Steps to run, in order (at most 200)."""
+    summary: str = ""
+    """One-line description for the list of demos."""
+    question: str = ""
+    """Question that the scenario answers, printed below the title."""
+    conclusion: str = ""
+    """Text printed at the end if all checks pass."""
+    quiz: list[Question] = []
+    """Review questions printed after the conclusion, each with `ask` and `answer`."""
+    keys: list[str] = []
+    """Variables that expand to unused keys. On an existing cluster, each gets a random suffix."""
+    own_cluster_only: bool = False
+    """Whether to reject `-c`. Set this if the scenario destroys data or needs a fresh cluster."""
+    cluster: ScenarioCluster = ScenarioCluster()
+    """Cluster size and settings."""
+    finally_: list[Step] = msgspec.field(name="finally", default_factory=list)
+    """Cleanup steps. They run only on an existing cluster (`-c`), even if the scenario fails."""
+    name: str = ""
+    """Set by kvctl to the file name without its extension."""
+
+
+def parse_scenario(text: str, *, source: str, name: str = "") -> Scenario:
+    """Decode and validate a scenario; `source` names it in errors (`ScenarioError`)."""
+    try:
+        scenario = read_toml(text.encode(), Scenario)
+    except UNREADABLE as error:
+        reason = why_unreadable(error, text.encode())
+        raise ScenarioError(
+            _located(reason, text, source), hint=hint_for_name(error, Scenario)
+        ) from error
+    for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
+        if len(steps) > STEPS_MAX:
+            raise ScenarioError(
+                f"{source}: too many steps ({len(steps)}); the limit is {STEPS_MAX}"
+            )
+        known = set(scenario.keys) if section == "step" else _all_names(scenario)
+        _check_steps(section, steps, text, source, partial(Step.validate, known=known))
+    if not scenario.steps:
+        raise ScenarioError(f"{source}: the scenario has no steps", hint="add a [[step]] section")
+    try:
+        scenario.cluster.to_config()
+        for key in scenario.keys:
+            _check_name(key, "key")
+        _check_names((scenario.conclusion,), _all_names(scenario))
+    except ConfigError as error:
+        raise ScenarioError(f"{source}: {error.message}", hint=error.hint) from error
+    return msgspec.structs.replace(scenario, name=name or source)
+
+
+def load_scenario(path: Path) -> Scenario:
+    """Read a scenario file. Raises `ScenarioError`."""
+    try:
+        with path.open("rb") as file:
+            data = file.read(SCENARIO_BYTES_MAX + 1)
+    except OSError as error:
+        raise ScenarioError(f"cannot read {path}: {error.strerror}") from error
+    if len(data) > SCENARIO_BYTES_MAX:
+        raise ScenarioError(f"scenario file {path} is larger than {SCENARIO_BYTES_MAX} bytes")
+    try:
+        text = plain_text(data).decode("utf-8")
+    except UNREADABLE as error:
+        raise ScenarioError(
+            f"invalid scenario file {path}: {why_unreadable(error, data)}"
+        ) from error
+    scenario = parse_scenario(text, source=str(path), name=printable(path.stem))
+    for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
+        _check_steps(section, steps, text, str(path), _check_options)
+    return scenario
+
+
+def _check_steps(
+    section: str, steps: list[Step], text: str, source: str, check: Callable[[Step], None]
+) -> None:
+    """Raises `ScenarioError` with the place of the first step that `check` refuses."""
+    for index, step in enumerate(steps):
+        try:
+            check(step)
+        except StoreError as error:
+            place = _place(section, index, text)
+            raise ScenarioError(f"{source}, {place}: {error.message}", hint=error.hint) from error
+
+
+def _check_command(arguments: list[str]) -> None:
+    if arguments[0] in REFUSED_COMMANDS:
+        raise ConfigError(
+            f"`kvctl {arguments[0]}` is not allowed in a scenario",
+            hint="remove this step; a scenario cannot create or shut down its cluster, "
+            "run another scenario, or run indefinitely",
+        )
+    if arguments[0].startswith(("-", "$")):
+        raise ConfigError(
+            f"expected a command name after `kvctl`, got {arguments[0]!r}",
+            hint="put options and variables after the command name",
+        )
+    if arguments[0] not in COMMANDS:
+        raise ConfigError(f"unknown command {arguments[0]!r}", hint=hint_for_command(arguments[0]))
+    for option in ENDLESS_OPTIONS:
+        if option in arguments:
+            raise ConfigError(
+                f"{option} is not allowed in a scenario because the command would never exit",
+                hint="use `within = '10s'` to retry the command instead",
+            )
+    for argument in arguments:
+        if argument in ("-c", "--cluster") or argument.startswith("--cluster="):
+            raise ConfigError(
+                f"{argument} is not allowed in a step: all steps run on the same cluster",
+                hint="pass -c to `kvctl run` instead",
+            )
+
+
+def _check_options(step: Step) -> None:
+    """Raises `InvalidRequestError` for an option that the command does not have."""
+    check_options(step.arguments if step.run else ["version"])
+
+
+def _check_names(texts: Iterable[str], known: set[str]) -> None:
+    for text in texts:
+        for name in names_in(text):
+            if name not in known:
+                hint = f'define it in an earlier step with `let = {{ {name} = "SELECTOR" }}`'
+                if known:
+                    hint += f", or use one of: {', '.join(sorted(known))}"
+                raise ConfigError(f"undefined variable ${name}", hint=hint)
+
+
+def _check_name(name: str, what: str) -> None:
+    if not NAME.match(name):
+        raise ConfigError(
+            f"invalid {what} name {name!r}",
+            hint="use lowercase letters, digits and underscores, starting with a letter",
+        )
+
+
+def _all_names(scenario: Scenario) -> set[str]:
+    return {*scenario.keys, *(name for step in scenario.steps for name in step.let)}
+
+
+def _located(message: str, text: str, source: str) -> str:
+    """msgspec's error message, with the step and line in place of its path."""
+    place = _PLACE.search(message)
+    if place is None:
+        return f"{source}: {_lowered(plain_reason(message))}"
+    where = _place(place[1], int(place[2]), text)
+    field = place[3].lstrip(".")
+    sentence = _lowered(plain_reason(message[: place.start()]))
+    return f"{source}, {where}: {f'{field}: ' if field else ''}{sentence}"
+
+
+def _lowered(sentence: str) -> str:
+    return sentence[:1].lower() + sentence[1:]
+
+
+def _place(section: str, index: int, text: str) -> str:
+    headers = [match for match in _HEADER.finditer(text) if match[1] == section]
+    where = f"{section} {index + 1}"
+    if index < len(headers):
+        where += f" (line {text.count(chr(10), 0, headers[index].start()) + 1})"
+    return where

@@ -1,0 +1,184 @@
+"""`kvctl check` on histories that were recorded before, and ctrl-c while one is recorded."""
+
+from __future__ import annotations
+
+import json
+import re
+import signal
+import sys
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from kvctl.check import check
+from kvctl.cli.commands.check import FirstInterrupt
+from kvctl.harness.artifacts import RunDirectory
+from kvctl.harness.options import Plan
+from kvctl.schemas.reports import VerdictDocument
+from tests.cli.cli_run import Command
+from tests.unit.check.history_builder import told
+
+JEPSENS = """{:process 0, :type :invoke, :f :write, :value 1}
+{:process 0, :type :ok, :f :write, :value 1}
+{:process 1, :type :invoke, :f :read}
+{:process 1, :type :ok, :f :read, :value %s}
+"""
+STALE = ("0 invoke write a", "0 ok write a", "1 invoke read -", "1 ok read -")
+
+
+@pytest.fixture(autouse=True)
+def without_reports(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As without `kvctl[report]`: each takes a second."""
+    monkeypatch.setitem(sys.modules, "matplotlib", None)
+
+
+@pytest.fixture
+def recorded(tmp_path: Path) -> Path:
+    """A run whose store promised no recency, and gave none."""
+    directory = RunDirectory(tmp_path / "run")
+    directory.make(Plan(workload="register", seed=1))
+    history = told(*STALE, "1 invoke read -", "1 ok read a")
+    directory.keep_history(history)
+    verdict = check(history, "register", promised=["refusals"])
+    directory.keep_verdict(history, verdict, title="", commands=())
+    return directory.path
+
+
+def test_a_history_of_jepsen_is_judged_by_what_it_shows(kvctl: Command, tmp_path: Path) -> None:
+    for value, code in (("1", 0), ("nil", 1)):
+        path = tmp_path / f"{value}.edn"
+        path.write_text(JEPSENS % value)
+        assert kvctl("check", "--import", str(path)).code == code
+    outcome = kvctl("check", "--import", str(path), "--out", str(tmp_path / "kept"))
+    assert outcome.code == 1
+    kept = json.loads((tmp_path / "kept" / "verdict.json").read_bytes())
+    assert kept["why"].startswith("recency was violated: process 1 read nothing after")
+    without_plan = kvctl("check", "--analyse", str(tmp_path / "kept"))
+    assert f"--import {tmp_path}/kept/history.jsonl" in without_plan.stderr
+
+
+@pytest.mark.parametrize(("value", "code"), [("1", 0), ("nil", 1)])
+def test_a_history_is_imported_from_standard_input(
+    kvctl: Command, tmp_path: Path, value: str, code: int
+) -> None:
+    piped = (JEPSENS % value).encode()
+    assert kvctl("check", "--import", "-", "--out", str(tmp_path / "a"), stdin=piped).code == code
+    saved = (tmp_path / "a" / "history.jsonl").read_bytes()
+    assert kvctl("check", "--import", "-", stdin=saved).code == code
+
+
+def test_a_violation_without_a_key_matches_the_schema(kvctl: Command) -> None:
+    outcome = kvctl("check", "--import", "-", "-o", "json", stdin=(JEPSENS % "nil").encode())
+    verdict = msgspec.convert(outcome.document, VerdictDocument)
+    assert {violation.key for violation in verdict.violations} == {None}
+
+
+def test_importing_from_a_terminal_is_rejected(kvctl: Command) -> None:
+    outcome = kvctl("check", "--import", "-")
+    assert outcome.code == 2
+    assert "standard input is a terminal" in outcome.stderr
+
+
+def test_importing_with_the_wrong_workload_reports_the_cause_once(kvctl: Command) -> None:
+    outcome = kvctl("check", "set", "--import", "-", stdin=b"\n" + (JEPSENS % "nil").encode() * 50)
+    assert outcome.code == 2
+    assert "50 lines (2, 6, 10, 14, 18, ...): invalid write" in outcome.stderr
+    assert outcome.stderr.count("invalid write") == 1
+
+
+def test_another_demand_leaves_what_a_run_is_measured_by(kvctl: Command, recorded: Path) -> None:
+    arguments = ("check", "--analyse", str(recorded))
+    assert kvctl(*arguments).code == 0
+    assert kvctl(*arguments, "--demand", "recency", "--edn").code == 1
+    assert (recorded / "history.edn").exists()
+    assert kvctl(*arguments).code == 0
+
+
+def test_the_table_explains_a_violation_that_does_not_affect_the_verdict(
+    kvctl: Command, recorded: Path
+) -> None:
+    arguments = ("check", "--analyse", str(recorded), "-o", "table")
+    outcome = kvctl(*arguments)
+    assert outcome.code == 0
+    assert re.search(rb"linearizability +no +invalid \(not required\)", outcome.stdout)
+    assert "recency and linearizability do not affect the verdict" in outcome.stderr
+
+    required = kvctl(*arguments, "--demand", "recency,linearizability")
+    assert required.code == 1
+    assert re.search(rb"linearizability +yes +invalid +\d", required.stdout)
+    assert "affect the verdict" not in required.stderr
+
+
+def test_piped_and_json_results_are_not_annotated(kvctl: Command, recorded: Path) -> None:
+    arguments = ("check", "--analyse", str(recorded))
+    assert b"linearizability\tno\tinvalid\t" in kvctl(*arguments).stdout
+    guarantees = kvctl(*arguments, "-o", "json").document["guarantees"]
+    assert {row["name"]: row["result"] for row in guarantees}["linearizability"] == "invalid"
+
+
+def test_a_demand_that_does_not_apply_is_named(kvctl: Command, recorded: Path) -> None:
+    outcome = kvctl("check", "--analyse", str(recorded), "--demand", "refusals,serializability")
+    assert outcome.code == 0
+    assert "serializability was not checked" in outcome.stderr
+    assert "refusals was not checked" not in outcome.stderr
+
+
+@pytest.mark.parametrize("damage", ['{"workload"', '{"workload":"set","seed":1,"new":2}', "[]"])
+def test_a_plan_that_cannot_be_read_is_told_with_a_way_to_go_on(
+    kvctl: Command, recorded: Path, damage: str
+) -> None:
+    (recorded / "plan.json").write_text(damage)
+    outcome = kvctl("check", "--analyse", str(recorded))
+    assert outcome.code == 2
+    assert "is corrupt or was written by another version of kvctl" in outcome.stderr
+    assert f"--import {recorded}/history.jsonl" in outcome.stderr
+
+
+@pytest.mark.parametrize("damage", ["{", "{}", '{"guarantees":[1]}'])
+def test_a_damaged_verdict_is_told(kvctl: Command, recorded: Path, damage: str) -> None:
+    (recorded / "verdict.json").write_text(damage)
+    outcome = kvctl("check", "--analyse", str(recorded))
+    assert outcome.code == 2
+    assert "cannot read the verdict" in outcome.stderr
+    assert kvctl("check", "--analyse", str(recorded), "--demand", "refusals").code == 0
+
+
+@pytest.mark.parametrize("option", [("--faults", "kill"), ("--time", "5s"), ("--seed", "0")])
+def test_a_recorded_run_takes_no_options_of_another(
+    kvctl: Command, recorded: Path, option: tuple[str, str]
+) -> None:
+    for way in ("--replay", "--analyse"):
+        outcome = kvctl("check", way, str(recorded), *option)
+        assert (outcome.code, outcome.stdout) == (2, b"")
+
+
+@pytest.mark.parametrize(
+    ("options", "why"),
+    [
+        (("-c", "test", "--target", "etcd://localhost:1"), "cannot be used together"),
+        (("-c", "test", "--mode", "strict"), "--mode cannot be used with -c"),
+        (("--target", "etcd://localhost:1", "-r", "1"), "etcd targets do not support"),
+        (("--level", "each"), "--level requires --target"),
+        (("--edn",), "--edn requires --out DIR"),
+        (("--edn", "--import", "x.edn"), "--edn requires --out DIR"),
+    ],
+)
+def test_an_option_that_would_do_nothing_is_refused(
+    kvctl: Command, options: tuple[str, ...], why: str
+) -> None:
+    outcome = kvctl("check", *options)
+    assert outcome.code == 2
+    assert why in outcome.stderr
+
+
+def test_the_first_interrupt_under_load_waits_for_the_verdict_and_all_others_are_raised() -> None:
+    with FirstInterrupt() as interrupt:
+        with pytest.raises(KeyboardInterrupt):  # nothing has been done yet
+            signal.raise_signal(signal.SIGINT)
+        assert not interrupt.ends_load()
+        signal.raise_signal(signal.SIGINT)
+        assert interrupt.ends_load()
+        with pytest.raises(KeyboardInterrupt):
+            signal.raise_signal(signal.SIGINT)
+    assert signal.getsignal(signal.SIGINT) is signal.default_int_handler

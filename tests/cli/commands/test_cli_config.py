@@ -1,0 +1,249 @@
+"""config check, show, set and explain, and the sample configurations."""
+
+from __future__ import annotations
+
+import tempfile
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvctl.cluster.config.explain import explain, leaves_out_earlier_writes
+from kvctl.cluster.manager import Cluster
+from kvctl.schemas.settings import QuorumChange
+from kvctl_node.config import QuorumConfig
+from kvctl_node.config.config_file import load_config
+from tests.cli.cli_run import Command
+from tests.cli.stopped_cluster import make_cluster
+
+SAMPLES = Path(__file__).parents[3] / "sample_configs"
+EXPECTED = {
+    "single": (1, QuorumConfig(1, 1, 1)),
+    "three": (3, QuorumConfig(3, 2, 2)),
+    "five-zones": (5, QuorumConfig(3, 2, 2)),
+    "two-centers": (5, QuorumConfig(5, 3, 3)),
+    "tiny-memtable": (3, QuorumConfig(3, 2, 2)),
+    "strict": (5, QuorumConfig(3, 2, 2, "strict")),
+}
+
+
+@st.composite
+def quorums(draw: st.DrawFn) -> QuorumConfig:
+    n = draw(st.integers(1, 7))
+    sizes = st.integers(1, n)
+    return QuorumConfig(n, draw(sizes), draw(sizes), draw(st.sampled_from(["strict", "sloppy"])))
+
+
+def test_there_is_a_sample_for_every_expectation_and_no_other() -> None:
+    assert {path.stem for path in SAMPLES.glob("*.toml")} == set(EXPECTED)
+
+
+@pytest.mark.parametrize("name", EXPECTED)
+def test_every_sample_configuration_is_valid_and_says_what_it_is(name: str, kvctl: Command) -> None:
+    path = SAMPLES / f"{name}.toml"
+    nodes, quorum = EXPECTED[name]
+    config = load_config(path)
+    assert (len(config.nodes), config.quorum) == (nodes, quorum)
+    assert path.read_text().startswith("# "), "a sample begins by saying what it is for"
+    assert f"kvctl up --config sample_configs/{name}.toml" in path.read_text()
+    document = kvctl("config", "check", str(path), "-o", "json").document
+    assert document["valid"] is True
+    assert len(document["nodes"]) == nodes
+
+
+def test_check_exits_with_1_and_names_the_file_if_it_is_wrong(
+    kvctl: Command, tmp_path: Path
+) -> None:
+    file = tmp_path / "wrong.toml"
+    file.write_text('[quorum]\nr = 9\n[[nodes]]\nname = "n1"\n')
+    outcome = kvctl("config", "check", str(file))
+    assert outcome.code == 1
+    assert str(file) in outcome.stderr
+    assert "R must be between 1 and N=3, not 9" in outcome.stderr
+    assert kvctl("config", "check", str(tmp_path / "absent.toml")).code == 2
+
+
+def test_explain_needs_no_cluster_and_names_what_holds(kvctl: Command) -> None:
+    outcome = kvctl("config", "explain", "n=3", "r=1", "w=1", "mode=strict", "-o", "json")
+    assert outcome.code == 0
+    document = outcome.document
+    assert (document["n"], document["r"], document["w"], document["mode"]) == (3, 1, 1, "strict")
+    assert (document["read_failures_tolerated"], document["write_failures_tolerated"]) == (2, 2)
+    holds = {each["name"]: each["holds"] for each in document["guarantees"]}
+    assert holds["read_your_writes"] is False
+    assert "R+W = 2 <= N = 3" in kvctl("config", "explain", "r=1", "w=1").text
+
+
+def test_explain_takes_what_is_not_said_from_the_cluster(kvctl: Command) -> None:
+    make_cluster("shop", QuorumConfig(5, 4, 2, "strict"))
+    document = kvctl("config", "explain", "w=3", "-o", "json").document
+    assert (document["n"], document["r"], document["w"], document["mode"]) == (5, 4, 3, "strict")
+
+
+def test_explain_says_at_which_level_the_guarantees_hold(kvctl: Command) -> None:
+    """At the level `local` an acknowledged write is on fewer disks than W."""
+    make_cluster("far", QuorumConfig(5, 3, 3), dc="aaabb")
+    first, *others = kvctl("config", "explain").text.splitlines()
+    assert first.endswith("; at --level quorum:")
+    local = others[others.index("--level local") + 1]
+    assert "2 of 3 in a, 2 of 2 in b" in local and "only in that data center" in local
+    assert "--level" not in kvctl("config", "explain", "n=3").text
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (("set", "n=5"), "cannot change the replication factor (N) of cluster 'shop' from 3 to 5"),
+        (
+            ("set", "timing.suspect_after_ms=3s"),
+            "timing.suspect_after_ms must be an integer (milliseconds)",
+        ),
+        (("set", "partitions=8"), "unknown setting 'partitions'"),
+        (("get", "timing.gosip_interval_ms"), "unknown setting 'timing.gosip_interval_ms'"),
+        (("explain", "quorum.r=4"), "R must be between 1 and N=3, not 4"),
+        (("explain", "x=1"), "unknown setting 'x'"),
+        (("explain", "r"), "missing value for setting 'r'"),
+        (("explain", "r=two"), "r must be an integer, not 'two'"),
+        (("explain", "r=1", "r=2"), "conflicting values for setting 'r'"),
+        (("explain", "n=0"), "N must be at least 1, not 0"),
+        (("explain", "mode=lax"), "mode must be strict or sloppy, not 'lax'"),
+        (("explain", "durability=ram"), "durability must be os or fsync, not 'ram'"),
+        (("set", "durability=os"), "unknown setting 'durability'"),
+    ],
+)
+def test_settings_that_make_no_sense_are_refused(
+    arguments: tuple[str, ...], message: str, kvctl: Command
+) -> None:
+    make_cluster()
+    outcome = kvctl("config", *arguments)
+    assert outcome.code == 2
+    assert outcome.stderr.startswith(f"error: {message}")
+
+
+@given(quorums(), st.sampled_from(["os", "fsync"]))
+def test_what_is_promised_follows_from_the_numbers(quorum: QuorumConfig, durability: str) -> None:
+    explanation = explain(quorum, durability)
+    assert explanation.read_failures_tolerated == quorum.n - quorum.r
+    assert explanation.write_failures_tolerated == quorum.n - quorum.w
+    holds = {each.name: each.holds for each in explanation.guarantees}
+    overlap = quorum.r + quorum.w > quorum.n
+    assert holds["read_your_writes"] == (overlap and quorum.mode == "strict")
+    assert holds["one_side_writes"] == (quorum.mode == "strict" and 2 * quorum.w > quorum.n)
+    assert holds["acknowledged_writes_survive_a_lost_disk"] == (quorum.w > 1)
+    assert holds["acknowledged_writes_survive_power_loss"] == (durability == "fsync")
+
+
+def test_show_prints_the_configuration_the_cluster_uses(kvctl: Command) -> None:
+    make_cluster()
+    document = kvctl("config", "show", "-o", "json").document
+    assert document["quorum"] == {"n": 3, "r": 2, "w": 2, "mode": "sloppy"}
+    assert "nodes.n1.client_port\t7001" in kvctl("config", "show").text.splitlines()
+
+
+def test_set_passes_r_w_and_mode_on_and_reports_who_confirmed(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make_cluster()
+    quorum = QuorumConfig(3, 1, 3, "strict")
+    change = Mock(return_value=QuorumChange(quorum, confirmed=("n1", "n2"), unconfirmed=("n3",)))
+    monkeypatch.setattr(Cluster, "change_settings", change)
+    outcome = kvctl("config", "set", "r=1", "w=3", "mode=strict", "-o", "json")
+    change.assert_called_once_with({"quorum.r": "1", "quorum.w": "3", "quorum.mode": "strict"})
+    assert outcome.code == 1, "one node did not confirm"
+    assert outcome.document["quorum"] == {"n": 3, "r": 1, "w": 3, "mode": "strict"}
+    assert "n3 did not confirm" in outcome.stderr
+    assert (
+        "reads can miss earlier writes until the replicas converge" in outcome.stderr
+        and "`kvctl wait converged`" in outcome.stderr
+    )
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "leaves_out"),
+    [
+        (QuorumConfig(3, 2, 2), QuorumConfig(3, 1, 3), True),
+        (QuorumConfig(3, 2, 1), QuorumConfig(3, 2, 2), True),
+        (QuorumConfig(3, 2, 3), QuorumConfig(3, 1, 3), True),  # W may have been 2 before that
+        (QuorumConfig(3, 2, 2, "sloppy"), QuorumConfig(3, 2, 2, "strict"), True),
+        (QuorumConfig(3, 2, 2, "strict"), QuorumConfig(3, 2, 2, "sloppy"), False),
+        (QuorumConfig(3, 2, 2), QuorumConfig(3, 2, 3), False),
+        (QuorumConfig(3, 2, 2), QuorumConfig(3, 3, 1), False),
+        (QuorumConfig(3, 2, 2), QuorumConfig(3, 1, 1), False),  # which promises nothing
+    ],
+)
+def test_a_promise_about_reads_may_leave_out_earlier_writes(
+    before: QuorumConfig, after: QuorumConfig, leaves_out: bool
+) -> None:
+    assert leaves_out_earlier_writes(before, after) == leaves_out
+
+
+def test_get_prints_single_settings(kvctl: Command) -> None:
+    make_cluster()
+    assert kvctl("config", "get", "R", "timing.gossip_interval_ms").text == "2\n1000\n"
+    assert kvctl("config", "get", "n1.capacity").text == "1.0\n"
+    assert kvctl("config", "get", "w", "-o", "json").document == {"name": "quorum.w", "value": 2}
+
+
+def test_what_nodes_read_at_their_start_is_written_down_if_all_else_is_right(
+    kvctl: Command,
+) -> None:
+    make_cluster()
+    change = ("config", "set", "timing.suspect_after_ms=6000")
+    assert kvctl(*change, "r=4").code == 2
+    assert kvctl("config", "get", "timing.suspect_after_ms").text != "6000\n"
+    assert kvctl(*change, "-o", "json").document["at_start"] == {"timing.suspect_after_ms": 6000}
+    assert kvctl("config", "get", "timing.suspect_after_ms").text == "6000\n"
+
+
+def test_what_no_node_reads_is_in_use_at_once(kvctl: Command) -> None:
+    make_cluster()
+    done = kvctl("config", "set", "autoscale.max=9")
+    assert "autoscale.max changed from 8 to 9\n" in done.stderr
+    assert "restart" not in done.stderr
+
+
+@pytest.fixture
+def editor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The settings are what is in this file, whatever the editor was given."""
+    saved, program = tmp_path / "saved", tmp_path / "editor"
+    program.write_text(f'#!/bin/sh\ncp {saved} "$1"\n')
+    program.chmod(0o700)
+    monkeypatch.setenv("VISUAL", str(program))
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    make_cluster()
+    return saved
+
+
+@pytest.mark.parametrize(
+    ("encoding", "end"), [("utf-8", "\n"), ("utf-8-sig", "\r"), ("utf-16", "\r\n")]
+)
+def test_an_editor_changes_settings_in_whatever_way_it_saves(
+    kvctl: Command, editor: Path, encoding: str, end: str
+) -> None:
+    lines = ("# Größen", "repair.keys_per_s = 99  # was more", "", "  # quorum.r = 1")
+    editor.write_bytes(end.join(lines).encode(encoding))
+    assert kvctl("config", "edit").code == 0
+    assert kvctl("config", "get", "repair.keys_per_s", "r").text == "99\n2\n"
+    assert "no settings were changed" in kvctl("config", "edit").stderr
+    assert not [*editor.parent.glob("kvctl-*")]
+
+
+@pytest.mark.parametrize(
+    ("content", "code", "told"),
+    [
+        (b"colour = red", 2, "unknown setting 'colour'"),
+        ("# Größen".encode("latin-1"), 74, "cannot read the edited settings: invalid UTF-8"),
+    ],
+)
+def test_what_an_editor_wrote_and_was_refused_is_kept(
+    kvctl: Command, editor: Path, content: bytes, code: int, told: str
+) -> None:
+    editor.write_bytes(content)
+    refused = kvctl("config", "edit")
+    assert refused.code == code and told in refused.stderr
+    [kept] = editor.parent.glob("kvctl-*/settings.conf")
+    assert str(kept) in refused.stderr and kept.read_bytes() == content
+    editor.unlink()  # so that the editor fails
+    assert kvctl("config", "edit").code == 74

@@ -1,0 +1,277 @@
+"""put, get, del, scan, conflicts and resolve: streams, formats and exit codes."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kvctl.cli.render.versions import dot_in_words, explain_read
+from kvctl.client import GetResult
+from kvctl.cluster.config.quorum_overlap import overlap
+from kvctl_node.config import QuorumConfig
+from tests.cli.cli_run import Command
+from tests.cli.fake_client import FakeClient, stored
+from tests.cli.stopped_cluster import make_cluster
+
+STORED = {
+    "a:1": (b"1",),
+    "a:2": (b"x\ny",),
+    "a:3": (None,),
+    "two": (b"alpha", b"beta"),
+    "gone": (b"v", None),
+}
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "out", "err"),
+    [
+        ("get a:1", 0, "1", ""),
+        ("get a:1 a:2", 0, "a:1\t1\na:2\tx\\ny\n", ""),
+        ("get a:1 nope a:2", 1, "a:1\t1\na:2\tx\\ny\n", "error: key 'nope' not found\n"),
+        ("get nope", 1, "", "error: key 'nope' not found\n"),
+        (
+            "get two nope",
+            6,
+            "",
+            "error: key 'two' has 2 conflicting versions\nhint: run `kvctl resolve two ",
+        ),
+        ("get nope two", 6, "", "error: key 'nope' not found\nerror: key 'two' has"),
+        ("put k v", 0, "", ""),
+        ("put a:1 v --blind", 0, "", "warning: key 'a:1' now has 2 conflicting versions\n"),
+        (
+            "put k",
+            2,
+            "",
+            "error: missing argument VALUE\nhint: use `kvctl put KEY VALUE`, or `kvctl put KEY -`",
+        ),
+        ("del a:1", 0, "", ""),
+        ("del nosuch", 0, "", ""),
+        (
+            "rm n5",
+            0,
+            "",
+            "warning: n5 is a node, but this command only deletes keys\n"
+            "hint: run `kvctl node rm n5`",
+        ),
+        ("scan a:", 0, "a:1\t1\na:2\tx\\ny\n", ""),
+        ("scan t", 6, "two\n", "warning: key 'two' has 2 conflicting versions\nerror: 1 key has"),
+        ("scan t --keys-only", 0, "two\n", ""),
+        ("scan b:", 0, "", ""),
+        ("conflicts", 0, "gone\tn1:1=v\tn1:2=(deleted)\ntwo\tn1:1=alpha\tn1:2=beta\n", ""),
+        ("resolve two", 6, "n1:1\talpha\nn1:2\tbeta\n", "hint: run `kvctl resolve two --pick n1:1"),
+        (
+            "resolve two --pick n9:1",
+            2,
+            "",
+            "error: key 'two' has no version 'n9:1'\nhint: pick one of these versions: n1:1,",
+        ),
+        ("resolve two --pick n1:1 --value x", 2, "", "error: --pick and --value cannot be"),
+        ("resolve a:1 --value x", 0, "", "key 'a:1' has only one version; nothing to resolve"),
+        ("resolve nope --value x", 1, "", "error: key 'nope' not found"),
+        ("resolve two --merge false", 1, "", "error: the merge command exited with code 1;"),
+        ("resolve two --merge cat>&2", 1, "", '{"key":"two"'),
+    ],
+)
+def test_a_pipe_gets_data_on_stdout_and_all_else_on_stderr(
+    line: str, code: int, out: str, err: str, kvctl: Command, store: FakeClient
+) -> None:
+    make_cluster()
+    store.objects = {key: stored(*values) for key, values in STORED.items()}
+    outcome = kvctl(*line.split())
+    assert (outcome.code, outcome.text) == (code, out)
+    assert outcome.stderr.startswith(err) and bool(outcome.stderr) == bool(err)
+    if code:
+        assert not (store.of("put") or store.of("delete"))
+
+
+@pytest.mark.parametrize(
+    ("line", "told"),
+    [
+        ("del nosuch", "key 'nosuch' not found; nothing to delete\n"),
+        ("del user:*", "key 'user:*' not found; nothing to delete\nhint: wildcards"),
+        (
+            "get user:*",
+            "error: key 'user:*' not found\n"
+            "hint: wildcards are not supported; run `kvctl scan user:`",
+        ),
+        ("scan", "no keys found\n"),
+        ("scan a:", "no keys found with prefix 'a:'\n"),
+        ("conflicts", "no keys have siblings\n"),
+        ("conflicts a:", "no keys with prefix 'a:' have siblings\n"),
+        ("ls", "no clusters found; run `kvctl up` to create one\n"),
+    ],
+)
+def test_a_person_is_told_what_a_script_sees_in_the_exit_code(
+    line: str, told: str, kvctl: Command, store: FakeClient
+) -> None:
+    if line.startswith("del"):
+        make_cluster()
+    outcome = kvctl(*line.split(), terminal=True)
+    assert outcome.stdout == b"" and outcome.stderr.startswith(told)
+
+
+def test_a_value_is_its_bytes_and_json_is_printed_whatever_was_found(
+    kvctl: Command, store: FakeClient
+) -> None:
+    """The fields of the document are told in `tests/unit/client/test_results.py`."""
+    value = bytes(range(256))
+    store.objects.update(k=stored(value), two=stored(b"\xff", b"text", None))
+    assert kvctl("get", "k") == (0, value, "")
+    for key, code, kind in (("two", 6, "conflict"), ("nope", 1, "not_found")):
+        outcome = kvctl("get", key, "-o", "json")
+        assert (outcome.code, outcome.error["code"], outcome.error["kind"]) == (code, code, kind)
+        assert outcome.document == store.get(key).to_json()
+    for key in ("k", "two"):
+        assert kvctl("resolve", key, "-o", "json").document == store.get(key).to_json()
+
+
+def test_options_of_a_get_reach_the_client(kvctl: Command, store: FakeClient) -> None:
+    line = "get k -r 3 --mode strict --via n2 --repair blocking --explain"
+    kvctl(*line.split())
+    options = {"r": 3, "mode": "strict", "repair": "blocking", "via": "n2", "explain": True}
+    assert store.of("get") == [("k", options)]
+
+
+def test_only_a_dash_reads_the_value_from_standard_input(kvctl: Command, store: FakeClient) -> None:
+    make_cluster()
+    assert kvctl("put", "k", "-", stdin=b"\x00\xff\n").code == 0
+    assert kvctl("put", "k", "", stdin=b"not read").code == 0
+    assert kvctl("put", "k", stdin=b"not read").code == 2
+    assert kvctl("put", "k", "-", stdin=b"x" * 2_000_000).code == 2
+    assert [options["value"] for _, options in store.of("put")] == [b"\x00\xff\n", b""]
+
+
+def test_a_put_and_a_delete_have_the_promised_fields(kvctl: Command, store: FakeClient) -> None:
+    make_cluster()
+    document = kvctl("put", "k", "v", "-o", "json").document
+    assert {"key", "context", "coordinator", "degraded"} <= set(document)
+    told = {"version": [["n1", 1]], "siblings": 1, "acked": ["n1", "n2"], "hinted": {"n4": "n3"}}
+    assert document.items() >= told.items()
+    assert "found" not in kvctl("del", "k", "-o", "json").document
+    assert kvctl("del", "nosuch", "-o", "json").document["found"] is False
+    store.objects["n5"] = stored(b"v")
+    assert kvctl("rm", "n5") == (0, b"", "")
+    assert not store.get("n5").found
+
+
+def test_a_put_names_the_owners_that_are_away_and_who_keeps_their_hints(
+    kvctl: Command, store: FakeClient
+) -> None:
+    store.away = {"n3": "n4", "n6": "n1", "n7": "n1"}
+    told = kvctl("put", "k", "v", terminal=True).stderr
+    assert "fallback node n4 stored a hint for n3" in told
+    assert "n6, n7 are unreachable; n1 will store a hint for them" in told
+    assert "n3 is unreachable" not in told, "that has been said"
+    assert kvctl("put", "k", "v", "-q", terminal=True).stderr == ""
+
+
+def test_conflicts_prints_a_table_on_a_terminal(
+    kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store.objects = {key: stored(*values) for key, values in STORED.items()}
+    table = kvctl("conflicts", "--no-color", terminal=True).text
+    header = ["KEY", "VERSION", "VALUE"]
+    gone = [["gone", "n1:1", "v"], ["gone", "n1:2", "(deleted)"]]
+    two = [["two", "n1:1", "alpha"], ["two", "n1:2", "beta"]]
+    assert "\t" not in table
+    assert [row.split() for row in table.splitlines()] == [header, *gone, *two]
+    assert kvctl("conflicts", "-o", "plain", terminal=True).text == kvctl("conflicts").text
+
+    monkeypatch.setattr("kvctl.cli.commands.conflicts.TABLE_ROWS_MAX", 2)
+    pages = kvctl("conflicts", "--no-color", terminal=True).text
+    assert [row.split() for row in pages.splitlines()] == [header, *gone, header, *two]
+
+
+@pytest.mark.parametrize("ordinal", ["1st", "2nd", "3rd", "4th", "11th", "22nd", "113th"])
+def test_a_version_is_described_by_its_ordinal(ordinal: str) -> None:
+    assert f" the {ordinal} write " in dot_in_words(f"n1:{ordinal[:-2]}")
+
+
+def test_lists_in_json_are_lines(kvctl: Command, store: FakeClient) -> None:
+    store.objects = {key: stored(*values) for key, values in STORED.items()}
+    scanned = kvctl("scan", "-o", "json")
+    assert scanned.error["code"] == 6
+    assert [line["key"] for line in scanned.lines] == ["a:1", "a:2", "gone", "two"]
+    gone, two = kvctl("conflicts", "-o", "jsonl").lines
+    assert (gone["key"], two["key"]) == ("gone", "two")
+    assert [each["dot"] for each in two["siblings"]] == [["n1", 1], ["n1", 2]]
+
+
+VERSIONS = "import sys,json; print([json.loads(l)['value'] for l in sys.stdin], end='')"
+
+
+@pytest.mark.parametrize(
+    ("rule", "call", "value"),
+    [
+        (("--pick", "n1:2"), "put", b"b"),
+        (("--pick", "n1:3"), "delete", None),
+        (("--value", ""), "put", b""),
+        (("--merge", f'{sys.executable} -c "{VERSIONS}"'), "put", b"['a', 'b', None]"),
+    ],
+)
+def test_resolve_writes_with_the_context_of_what_it_read(
+    rule: tuple[str, str], call: str, value: bytes | None, kvctl: Command, store: FakeClient
+) -> None:
+    store.objects["k"] = stored(b"a", b"b", None)
+    context = store.get("k").context
+    outcome = kvctl("resolve", "k", *rule)
+    assert outcome.code == 0
+    assert outcome.stderr.startswith("replacing n1:1=a\nreplacing n1:2=b\nreplacing n1:3=(del")
+    ((key, options),) = store.of(call)
+    assert (key, options["value"], options["context"]) == ("k", value, context)
+
+
+def test_whatever_reads_or_writes_keys_takes_a_level_and_a_data_center(
+    kvctl: Command, store: FakeClient, tmp_path: Path
+) -> None:
+    make_cluster()
+    store.objects["k"] = stored(b"a")
+    for line, code in {
+        "conflicts": 0,
+        "resolve k": 0,
+        f"backup {tmp_path}/made": 0,
+        f"restore {tmp_path}/made": 2,  # the cluster is not empty
+    }.items():
+        store.connected = {}
+        assert kvctl(*line.split(), "--level", "local", "--dc", "b").code == code
+        assert (store.connected["level"], store.connected["dc"]) == ("local", "b")
+    assert store.of("scan")[1][1]["r"] is None, "the level says how many"
+    assert kvctl("backup", str(tmp_path / "x"), "--level", "each", "-r", "2").code == 2
+
+
+# ------------------------------------------------------------------ why a read returned that
+
+
+def explained(quorum: QuorumConfig | None = None, **explanation: Any) -> list[str]:
+    known = {"partition": 7, "primaries": ["n1", "n2", "n3"], "r": 2, **explanation}
+    result = GetResult(b"k", b"", cluster_id="c", coordinator="n1", explanation=known)
+    return list(explain_read(result, quorum))
+
+
+def test_explain_tells_who_answered_with_what() -> None:
+    newest, none = {"version": [["n1", 2]], "current": True}, {"version": None, "current": False}
+    away = {"unreachable": ["n3"], "silent": ["n3"]}
+    assert explained(answers={"n1": newest, "n2": none}, **away) == [
+        "The key is in token range 7, replicated on n1, n2 and n3.",
+        "n1 coordinated the read and waited for R=2 responses.",
+        "n3 could not be reached.",
+        "n1 returned version {n1:2}, which is the newest among the responses.",
+        "n2 has no record of the key.",
+        "The key was deleted: a tombstone supersedes all earlier versions.",
+    ]
+    assert explained(answers={"n1": none})[-1].startswith("No responding node has the key")
+
+
+def test_explain_tells_a_stand_in_from_an_owner_and_what_its_answer_is_worth() -> None:
+    """R + W > N is about owners: with fewer than R of them it does not decide the read."""
+    answer, quorum = {"version": [["n1", 1]], "current": True}, QuorumConfig()
+    stand_ins = {"n5": "n3", "n4": "n2"}
+    told = " ".join(explained(quorum, answers={"n1": answer, "n5": answer}, stand_ins=stand_ins))
+    assert "n5, the fallback node for n3, returned version {n1:1}" in told
+    assert "it counts primary replicas, and only n1 responded in time" in told
+    assert overlap(3, 2, 2, quorum.mode) not in told
+    told = " ".join(explained(quorum, answers={"n1": answer, "n2": answer}, stand_ins=stand_ins))
+    assert overlap(3, 2, 2, quorum.mode) in told

@@ -1,0 +1,240 @@
+"""logs and events: merged by time, filtered, followed over rotation."""
+
+from __future__ import annotations
+
+import gc
+import json
+import time
+import warnings
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from kvctl.cli.commands import logs
+from kvctl.cluster.monitoring import logs as node_files
+from kvctl.cluster.monitoring.log_tail import RotatedLines
+from kvctl.paths import ClusterDirectory, open_cluster
+from kvctl_node.config import NodeSpec, QuorumConfig
+from kvctl_node.runtime.logs.rotating_file import RotatingFile
+from tests.cli.cli_run import Command
+from tests.cli.stopped_cluster import make_cluster
+
+
+def event(at: int, node: str, kind: str, **fields: object) -> bytes:
+    document = {**fields, "at": at, "node": node, "generation": 1, "seq": at, "kind": kind}
+    return json.dumps(document).encode() + b"\n"
+
+
+@pytest.fixture
+def nodes(shop: ClusterDirectory) -> Path:
+    """The directories of a cluster's nodes, with nothing in them."""
+    for name in shop.load().names:
+        shop.node(name).mkdir(parents=True)
+    return shop.path / "nodes"
+
+
+def test_events_of_several_nodes_are_merged_by_time_and_filtered(
+    nodes: Path, kvctl: Command
+) -> None:
+    (nodes / "n1" / "events.jsonl.1").write_bytes(event(10, "n1", "copy_lost", key="k"))
+    (nodes / "n1" / "events.jsonl").write_bytes(event(30, "n1", "member_down", keys=["other"]))
+    (nodes / "n2" / "events.jsonl").write_bytes(
+        event(20, "n2", "sibling_created", key="k") + b'{"torn":'
+    )
+
+    def kinds(*arguments: str) -> list[str]:
+        return [line["kind"] for line in kvctl("events", "-o", "jsonl", *arguments).lines]
+
+    assert kinds() == ["copy_lost", "sibling_created", "member_down"]
+    assert kvctl("events").text.splitlines()[0].endswith("n1  copy_lost  key=k")
+    assert kinds("--key", "k") == ["copy_lost", "sibling_created"]
+    assert kinds("--node", "n2") == ["sibling_created"]
+    assert kinds("--kind", "member_down,sibling_created") == ["sibling_created", "member_down"]
+    assert kinds("-n", "1") == kinds("--key", "other") == ["member_down"]
+    assert kinds("--key", "nobody's") == []
+    assert kvctl("events", "--node", "n9").code == 2
+    assert kvctl("events", "--key", "").code == 2  # a variable that is not set
+
+
+def test_a_terminal_leaves_out_comparisons_that_found_nothing_unless_they_are_asked_for(
+    nodes: Path, kvctl: Command
+) -> None:
+    rounds = [
+        event(at, "n1", "merkle_round", trigger=trigger, state=state, peer="n2")
+        for at, (trigger, state) in enumerate(
+            [("background", "equal"), ("background", "repaired"), ("command", "equal")], 1
+        )
+    ]
+    (nodes / "n1" / "events.jsonl").write_bytes(b"".join(rounds))
+    assert len(kvctl("events", terminal=True).text.splitlines()) == 2
+    assert len(kvctl("events").text.splitlines()) == 3
+    asked = kvctl("events", "--kind", "merkle_round", terminal=True)
+    assert len(asked.text.splitlines()) == 3
+
+
+def test_logs_and_events_show_one_time_zone(
+    nodes: Path, kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (nodes / "n1" / "node.log").write_text("2026-01-01T00:00:01.250Z started\n  and more\n")
+    (nodes / "n1" / "events.jsonl").write_bytes(event(1_767_225_601_250, "n1", "node_started"))
+    with monkeypatch.context() as patch:
+        patch.setenv("TZ", "IST-5:30")
+        time.tzset()
+        first, second = kvctl("logs").text.splitlines()
+        assert first == "n1  2026-01-01T05:30:01.250+05:30 started"
+        assert second == "n1    and more"
+        assert kvctl("events").text.startswith("05:30:01.250  n1  node_started")
+        assert kvctl("logs", "-o", "json").lines[0]["at"] == "2026-01-01T00:00:01.250Z"
+    time.tzset()
+
+
+def test_whoever_follows_hears_of_nodes_that_join_and_of_the_end_of_the_cluster(
+    nodes: Path, kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    directory, config = open_cluster()
+
+    def join() -> None:
+        joined = (*config.nodes, NodeSpec("n6"))
+        directory.save(msgspec.structs.replace(config, nodes=joined))
+        (nodes / "n6").mkdir()
+        (nodes / "n6" / "node.log").write_text("2026-01-01T00:00:02.000Z n6 serves\n")
+
+    steps = iter((join, lambda: None, directory.remove))
+    monkeypatch.setattr(node_files, "LOOK_EVERY_S", 0.0)
+    monkeypatch.setattr(logs, "pause_while_read", lambda _: next(steps)())
+    outcome = kvctl("logs", "-f")
+    assert outcome.code == 0
+    assert outcome.text.endswith("n6 serves\n")
+    assert outcome.stderr == "stopped following because the cluster was deleted\n"
+
+
+def test_a_look_back_may_begin_so_long_ago(
+    nodes: Path, kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(time, "time", lambda: 1_767_225_700.0)  # 00:01:40 UTC
+    stamps = ("00:00:30.000", "00:00:41.500")
+    lines = "".join(f"2026-01-01T{stamp}Z at {stamp}\n" for stamp in stamps)
+    (nodes / "n1" / "node.log").write_text(lines)
+    told = [event(at, "n1", "node_started") for at in (1_767_225_630_000, 1_767_225_641_500)]
+    (nodes / "n1" / "events.jsonl").write_bytes(b"".join(told))
+    for command in ("logs", "events"):
+        assert len(kvctl(command, "--since", "1m").text.splitlines()) == 1, command
+        assert len(kvctl(command, "--since", "2m").text.splitlines()) == 2, command
+        assert kvctl(command, "--since", "soon").code == 2
+
+
+@pytest.mark.parametrize("command", [("events",), ("logs", "--tail", "1"), ("why", "k")])
+def test_no_file_is_left_open(
+    command: tuple[str, ...], nodes: Path, kvctl: Command, recwarn: pytest.WarningsRecorder
+) -> None:
+    (nodes / "n1" / "events.jsonl").write_bytes(event(10, "n1", "copy_lost", key="k"))
+    (nodes / "n1" / "node.log").write_text("2026-01-01T00:00:01.250Z started\n")
+    warnings.simplefilter("always")
+    kvctl(*command)
+    gc.collect()
+    assert [str(one.message) for one in recwarn if one.category is ResourceWarning] == []
+
+
+def test_a_data_center_names_all_its_nodes(kvctl: Command) -> None:
+    far = make_cluster("far", QuorumConfig(5, 3, 3), dc="aaabb")
+    for name in ("n3", "n4", "n5"):
+        directory = far.node(name)
+        directory.mkdir(parents=True)
+        (directory / "events.jsonl").write_bytes(event(int(name[1]), name, "member_down"))
+    lines = kvctl("events", "--node", "@b", "-o", "jsonl").lines
+    assert [line["node"] for line in lines] == ["n4", "n5"]
+
+
+def test_log_lines_are_merged_and_a_continuation_stays_with_its_line(
+    nodes: Path, kvctl: Command
+) -> None:
+    (nodes / "n1" / "node.log").write_text(
+        "2026-01-01T00:00:01.000Z ERROR node: broke\n  because\n2026-01-01T00:00:03.000Z INFO x\n"
+    )
+    (nodes / "n2" / "node.log").write_text("2026-01-01T00:00:02.000Z INFO node: y\n")
+    assert [line.split("  ", 1)[1] for line in kvctl("logs").text.splitlines()] == [
+        "2026-01-01T00:00:01.000Z ERROR node: broke",
+        "  because",
+        "2026-01-01T00:00:02.000Z INFO node: y",
+        "2026-01-01T00:00:03.000Z INFO x",
+    ]
+    assert kvctl("logs", "n2", "-o", "json").document == {
+        "node": "n2",
+        "at": "2026-01-01T00:00:02.000Z",
+        "line": "2026-01-01T00:00:02.000Z INFO node: y",
+    }
+
+
+def test_following_prints_what_comes_until_it_is_interrupted(
+    nodes: Path, kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = nodes / "n1" / "events.jsonl"
+    path.write_bytes(event(10, "n1", "old"))
+    steps = iter((event(20, "n1", "new"), event(30, "n1", "newer")))
+
+    def instead_of_sleeping(seconds: float) -> None:
+        following = next(steps, None)
+        if following is None:
+            raise KeyboardInterrupt
+        with path.open("ab") as file:
+            file.write(following)
+
+    monkeypatch.setattr(logs, "pause_while_read", instead_of_sleeping)
+    outcome = kvctl("events", "-f", "--tail", "0", "-o", "jsonl")
+    assert outcome.code == 130
+    assert [line["kind"] for line in outcome.lines] == ["new", "newer"]
+
+
+def test_a_follower_loses_and_repeats_no_line_over_rotations(tmp_path: Path) -> None:
+    path = tmp_path / "events.jsonl"
+    file = RotatingFile(path, bytes_max=50, files_kept=3)
+    reader = RotatedLines(path)
+    seen: list[bytes] = []
+    for number in range(60):
+        file.append(b"line %04d\n" % number)
+        if number % 7 == 0:
+            seen += reader.new_lines()
+    seen += reader.new_lines()
+    assert seen == [b"line %04d" % number for number in range(60)]
+    file.close()
+    reader.close()
+
+
+def test_a_follower_that_was_overtaken_goes_on_with_the_oldest_it_can_find(tmp_path: Path) -> None:
+    path = tmp_path / "events.jsonl"
+    file = RotatingFile(path, bytes_max=20, files_kept=2)
+    reader = RotatedLines(path)
+    file.append(b"line 0\n")
+    assert list(reader.new_lines()) == [b"line 0"]
+    for number in range(1, 20):
+        file.append(b"line %02d\n" % number)
+    rest_of_its_file, *later = reader.new_lines()
+    assert rest_of_its_file == b"line 01"
+    assert later == [b"line %02d" % number for number in range(20 - len(later), 20)]
+    assert len(later) >= 4
+    file.close()
+    reader.close()
+
+
+def test_a_line_still_being_written_waits_until_it_is_whole(tmp_path: Path) -> None:
+    path = tmp_path / "events.jsonl"
+    path.write_bytes(b"whole\nhal")
+    reader = RotatedLines(path)
+    assert list(reader.new_lines()) == [b"whole"]
+    with path.open("ab") as file:
+        file.write(b"f\n")
+    assert list(reader.new_lines()) == [b"half"]
+    reader.close()
+
+
+def test_a_file_that_is_wiped_and_begun_again_is_read_from_its_beginning(tmp_path: Path) -> None:
+    path = tmp_path / "events.jsonl"
+    path.write_bytes(b"before, and long\n")
+    reader = RotatedLines(path)
+    assert list(reader.new_lines()) == [b"before, and long"]
+    path.unlink()
+    assert list(reader.new_lines()) == []
+    path.write_bytes(b"after\n")
+    assert list(reader.new_lines()) == [b"after"]
+    reader.close()

@@ -1,0 +1,237 @@
+"""What Prometheus and Grafana are given: the text, the page it is fetched from, panels, alarms."""
+
+from __future__ import annotations
+
+import re
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection, HTTPResponse
+from itertools import combinations
+from math import inf
+from threading import Thread
+from unittest.mock import Mock
+
+import msgspec
+import pytest
+
+from kvctl.cluster.monitoring.models import ClusterStatus
+from kvctl.metrics.exposition import CLUSTER_METRICS, COUNTER, NODE_METRICS, TextFormat, exposition
+from kvctl.metrics.server import Collect, ScrapeServer, format_for, parse_address
+from kvctl_node.config import QuorumConfig
+from kvctl_node.errors import InvalidRequestError, UnavailableError
+from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.runtime.open_files import allow_connections
+from tests.cli.cli_run import Command
+from tests.cli.stopped_cluster import make_cluster
+from tests.node_statuses import node_status
+
+CROWD = 300
+Serve = Callable[[Collect], ScrapeServer]
+SNAPSHOT = msgspec.convert(
+    {
+        "node": "n1",
+        "keys": 3,
+        "peers": {"n2": {"reachable": False, "heard_ms": None}},
+        "transport": {
+            "peers": {"dropped": {"no_room": 2}, "malformed": {"bad_frame": 1}},
+            "clients": {},
+            "links": {"n2": {"sent_bytes": 7}},
+        },
+    },
+    NodeSnapshot,
+)
+STATUS = ClusterStatus(
+    cluster='a "shop"\\',
+    quorum=QuorumConfig(3, 2, 2),
+    epoch=1,
+    nodes=tuple(
+        node_status(name, state, snapshot=seen)
+        for name, state, seen in (("n1", "up", SNAPSHOT), ("n2", "dead", None))
+    ),
+)
+SAMPLES = {f"{one.name}_total" if one.kind == COUNTER else one.name for one in NODE_METRICS}
+SAMPLES |= set(CLUSTER_METRICS)
+
+
+OLDER_TYPES = {"counter", "gauge", "histogram", "summary", "untyped"}
+"""Readers of the older format refuse a text with any other."""
+
+
+@pytest.mark.parametrize(
+    ("form", "parser_name"),
+    [
+        (TextFormat.OPEN_METRICS, "prometheus_client.openmetrics.parser"),
+        (TextFormat.PROMETHEUS, "prometheus_client.parser"),
+    ],
+)
+def test_the_parsers_of_prometheus_accept_the_text(form: TextFormat, parser_name: str) -> None:
+    parser = pytest.importorskip(parser_name, reason="a dev dependency: pip install -e .[dev]")
+    text = exposition(STATUS, form)
+    families = {one.name: one for one in parser.text_string_to_metric_families(text)}
+    assert families.keys() == {one.name for one in NODE_METRICS} | set(CLUSTER_METRICS)
+    [keys] = families["kvctl_keys"].samples
+    assert (keys.value, keys.labels) == (3, {"cluster": 'a "shop"\\', "node": "n1"})
+    declared = dict(re.findall(r"^# TYPE (\S+) (\S+)$", text, re.MULTILINE))
+    if form is TextFormat.PROMETHEUS:
+        assert set(declared.values()) <= OLDER_TYPES
+        assert declared["kvctl_flushes_total"] == "counter"
+
+
+@pytest.mark.parametrize(
+    ("accept", "form"),
+    [
+        (
+            "application/openmetrics-text;version=1.0.0;q=0.5,"
+            "application/openmetrics-text;version=0.0.1;q=0.4,text/plain;version=0.0.4;q=0.3,"
+            "*/*;q=0.2",  # Prometheus
+            TextFormat.OPEN_METRICS,
+        ),
+        ("text/plain;version=0.0.4;q=1,*/*;q=0.1", TextFormat.PROMETHEUS),
+        ("", TextFormat.PROMETHEUS),
+    ],
+)
+def test_each_reader_gets_the_format_it_asks_for(accept: str, form: TextFormat) -> None:
+    assert format_for(accept) is form
+
+
+def test_an_address_that_is_not_ours_is_refused(kvctl: Command) -> None:
+    make_cluster()
+    refused = kvctl("metrics", "--listen", "a..b:0")
+    assert refused.code == 2 and "not a local address" in refused.stderr
+
+
+def test_every_metric_has_a_panel_and_no_panel_lies_on_another(kvctl: Command) -> None:
+    panels = kvctl("metrics", "--grafana").document["panels"]
+    shown = " ".join(panel["targets"][0]["expr"] for panel in panels)
+    assert set(re.findall(r"kvctl_\w+", shown)) == SAMPLES
+    assert len({panel["id"] for panel in panels}) == len(panels)
+    for one, other in combinations([panel["gridPos"] for panel in panels], 2):
+        assert (
+            one["y"] + one["h"] <= other["y"]
+            or one["x"] + one["w"] <= other["x"]
+            or other["x"] + other["w"] <= one["x"]
+        )
+
+
+def test_alarms_are_about_metrics_that_there_are(kvctl: Command) -> None:
+    rules = re.sub(r"\{.*?\}", " ", kvctl("metrics", "--alerts").text)
+    named = set(re.findall(r"\bkvctl_\w+(?=[{\[ ])", rules))
+    assert named
+    assert named <= SAMPLES
+
+
+@pytest.fixture
+def serve() -> Iterator[Serve]:
+    """Serves what a function returns, on a free port."""
+    with ExitStack() as stack:
+
+        def start(collect: Collect) -> ScrapeServer:
+            server = stack.enter_context(ScrapeServer("127.0.0.1", 0, collect))
+            thread = Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
+            thread.start()
+            stack.callback(thread.join)
+            stack.callback(server.shutdown)
+            return server
+
+        yield start
+
+
+def fetch(server: ScrapeServer, path: str = "/metrics", **headers: str) -> tuple[HTTPResponse, str]:
+    with closing(HTTPConnection("127.0.0.1", server.server_address[1], timeout=10)) as connection:
+        connection.request("GET", path, headers=headers)
+        response = connection.getresponse()
+        return response, response.read().decode()
+
+
+def test_a_scrape_gets_the_figures_of_that_moment(serve: Serve) -> None:
+    texts = iter(("first", "second"))
+    server = serve(lambda form, _: f"{next(texts)} in {form}")
+    for text, form in (("first", TextFormat.OPEN_METRICS), ("second", TextFormat.PROMETHEUS)):
+        response, figures = fetch(server, Accept=form)
+        assert (response.status, figures) == (200, f"{text} in {form}")
+        assert response.headers["Content-Type"] == form
+    assert fetch(server, "/other")[0].status == 404
+
+
+@pytest.mark.parametrize(("told", "patience_s"), [("2", 1.0), ("", inf), ("soon", inf)])
+def test_nodes_take_less_time_than_prometheus_waits(
+    serve: Serve, told: str, patience_s: float
+) -> None:
+    server = serve(lambda _, given_s: str(given_s))
+    header = {"X-Prometheus-Scrape-Timeout-Seconds": told} if told else {}
+    assert fetch(server, **header)[1] == str(patience_s)
+
+
+def test_a_head_has_all_but_the_text(serve: Serve) -> None:
+    server = serve(lambda *_: "the figures")
+    with closing(HTTPConnection("127.0.0.1", server.server_address[1], timeout=10)) as connection:
+        for method, text in (("HEAD", b""), ("GET", b"the figures")):  # one after the other
+            connection.request(method, "/metrics")
+            response = connection.getresponse()
+            length = response.headers["Content-Length"]
+            assert (response.status, length, response.read()) == (200, "11", text)
+
+
+@pytest.mark.parametrize(
+    ("host", "status"),
+    [
+        ("localhost:9464", 200),
+        ("[::1]:9464", 200),
+        ("host.docker.internal:9464", 200),
+        ("host.containers.internal:9464", 200),
+        ("Host.Lima.internal", 200),
+        ("evil.example:9464", 403),
+        ("host.docker.internal.evil.example", 403),
+        ("host.evil.example", 403),
+        ("internal", 403),
+        ("", 403),
+    ],
+)
+def test_only_names_of_this_machine_are_answered(serve: Serve, host: str, status: int) -> None:
+    assert fetch(serve(lambda *_: "secret"), Host=host)[0].status == status
+
+
+def test_pages_of_other_sites_and_bad_requests_learn_nothing(
+    serve: Serve, capfd: pytest.CaptureFixture[str]
+) -> None:
+    server = serve(lambda *_: "secret")
+    for name, value in (("Origin", "http://evil.example"), ("Host", "evil.example:9464")):
+        response, text = fetch(server, **{name: value})
+        assert (response.status, "secret" in text) == (403, False)
+    with socket.create_connection(server.server_address[:2]) as stranger:
+        stranger.sendall(b"\x16\x03\x01\x02\r\n\r\n")
+        assert "400" in stranger.makefile().read()
+    assert allow_connections(2 * CROWD, 100) == 2 * CROWD
+    with ExitStack() as crowd:
+        for _ in range(CROWD // 50):  # who finds the backlog full tries again only after a second
+            for _ in range(50):
+                crowd.enter_context(socket.create_connection(server.server_address[:2]))
+            assert fetch(server)[1] == "secret"
+    assert capfd.readouterr().err == ""
+
+
+def test_a_cluster_that_is_gone_is_an_error_with_its_reason(serve: Serve) -> None:
+    response, text = fetch(serve(Mock(side_effect=UnavailableError("there is no cluster."))))
+    assert (response.status, text) == (503, "there is no cluster.\n")
+
+
+def test_the_cluster_that_is_served_stays_the_same_when_another_is_made(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def scrape_later(server: ScrapeServer, poll_interval: float) -> None:
+        make_cluster("default")
+        assert b'cluster="shop"' in server.collect(TextFormat.PROMETHEUS, inf)
+
+    make_cluster("shop")
+    monkeypatch.setattr(ScrapeServer, "serve_forever", scrape_later)
+    assert kvctl("metrics", "--listen", ":0").code == 0
+
+
+def test_an_address_may_leave_out_the_host() -> None:
+    assert parse_address(":9464") == parse_address("9464") == ("127.0.0.1", 9464)
+    assert parse_address("0.0.0.0:1") == ("0.0.0.0", 1)
+    assert parse_address("[::1]:9464") == ("::1", 9464)
+    for wrong in ("", ":", "host", ":65536", ":-1", f":{'9' * 5000}"):
+        with pytest.raises(InvalidRequestError, match="invalid listen address"):
+            parse_address(wrong)

@@ -1,0 +1,82 @@
+"""A watch whose cluster loses a node: what the node told last is read, or its loss is told."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from itertools import islice
+from pathlib import Path
+
+import pytest
+
+from kvctl.cli.commands import watch
+from kvctl.cli.commands.watch import ChangeFeed, parse_position
+from kvctl.cluster.monitoring import logs
+from kvctl.errors import MissedChangesError
+from kvctl.paths import ClusterDirectory
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+from kvctl_node.config.node_directory import EVENT_FILE
+
+
+class Told:
+    """A cluster on disk, without processes."""
+
+    def __init__(self, path: Path) -> None:
+        self.directory = ClusterDirectory(path)
+        self.directory.write_format()
+
+    def have(self, *names: str) -> None:
+        """These are the nodes now; the directories of others are gone."""
+        specs = tuple(NodeSpec(name) for name in names)
+        self.directory.save(ClusterConfig(specs, QuorumConfig(1, 1, 1)))
+        for node in self.directory.path.glob("nodes/*"):
+            if node.name not in names:
+                shutil.rmtree(node)
+
+    def tell(self, node: str, *numbers: int) -> None:
+        path = self.directory.node(node) / EVENT_FILE
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with path.open("a") as file:
+            for number in numbers:
+                event = {"at": number, "node": node, "generation": 1, "seq": number, "kind": "x"}
+                file.write(json.dumps(event) + "\n")
+
+
+@pytest.fixture
+def told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Told:
+    monkeypatch.setattr(logs, "LOOK_EVERY_S", 0.0)
+    monkeypatch.setattr(watch, "POLL_INTERVAL_S", 0.0)
+    return Told(tmp_path)
+
+
+def test_a_watch_that_goes_on_does_not_pass_over_a_node_that_has_left(told: Told) -> None:
+    told.have("n1", "n2")
+    told.tell("n1", 1, 2)
+    told.tell("n2", 1, 2)
+    after = parse_position("n1:1:1,n2:1:1")
+    assert [one.seq for one in islice(ChangeFeed(told.directory, after).events(), 2)] == [2, 2]
+
+    begun = ChangeFeed(told.directory, after)
+    told.have("n1")
+    assert [one.seq for one in islice(begun.events(), 2)] == [2, 2], "its files were open already"
+    with pytest.raises(MissedChangesError, match="n2 has left the cluster"):
+        ChangeFeed(told.directory, after)
+
+
+def test_a_running_watch_reads_a_leaving_node_to_its_end_and_names_it_no_longer(told: Told) -> None:
+    told.have("n1", "n2")
+    told.tell("n1", 1)
+    told.tell("n2", 1)
+    feed = ChangeFeed(told.directory, None)
+    events = feed.events()
+    told.tell("n1", 2)
+    assert next(events).node == "n1"
+    told.tell("n2", 2)
+    told.have("n1")
+    assert next(events).node == "n2"
+    assert feed.position == "n1:1:2,n2:1:2"
+    told.tell("n1", 3)
+    assert next(events).node == "n1"
+    told.tell("n1", 4)
+    assert next(events).node == "n1"
+    assert feed.position == "n1:1:4"

@@ -1,0 +1,196 @@
+"""What `--explain` says of tables that are easily misread."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.analysis.diagrams.space_time import clock_time
+from kvctl.cli.commands.gossip import causes_of, doubts_told, since_when
+from kvctl.cli.render.explain import (
+    explain_gossip,
+    explain_pairs,
+    explain_place,
+    explain_ring,
+    explain_siblings,
+)
+from kvctl.cli.render.versions import clock_in_words, dot_in_words
+from kvctl.cluster.config.explain import explain_levels
+from kvctl.cluster.config.quorum_overlap import overlap
+from kvctl.cluster.config.up_options import UpOptions, new_config
+from kvctl.paths import cluster_directory
+from kvctl.schemas.cluster import (
+    Belief,
+    BeliefDocument,
+    GossipDocument,
+    OwnerDocument,
+    RingDocument,
+)
+from kvctl_node.ownership.topology.founding import founding_map
+from kvctl_node.protocol.admin_messages import ComparisonRow
+from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.link_fault import LinkFault
+from tests.cli.commands.test_cli_lifecycle import status_of
+from tests.node_statuses import node_status
+
+
+@pytest.mark.parametrize(
+    ("seen", "silent", "last"),
+    [
+        ("up", (), "No node in this cluster considers a peer suspect or down."),
+        ("up", ("n3",), "n3 did not respond to this command.\nThe other nodes have not detected"),
+        ("down", ("n3",), "n1 considers n3 down.\nFallback nodes accept writes for n3"),
+    ],
+)
+def test_a_silent_node_is_never_said_to_be_there(
+    seen: Belief, silent: tuple[str, ...], last: str
+) -> None:
+    belief = BeliefDocument(state=seen, generation=1)
+    told = list(explain_gossip(GossipDocument(views={"n1": {"n3": belief}}), 4000, silent))
+    assert "\n".join(told[-len(last.splitlines()) :]).startswith(last)
+
+
+def test_a_cluster_without_fallback_nodes_stores_hints_on_its_replicas() -> None:
+    document = GossipDocument(views={"n1": {"n3": BeliefDocument(state="down", generation=1)}})
+    told = list(explain_gossip(document, 4000, uses_fallbacks=False))
+    assert told[-1] == "The remaining replicas store hints for writes missed by n3."
+    assert "fallback" not in " ".join(told).lower()
+
+
+def test_a_suspicion_says_since_when_and_what_kvctl_sees_of_the_reason() -> None:
+    cluster = cluster_directory("shop")
+    cluster.node("n1").mkdir(parents=True)
+    told = [
+        ("member_suspected", 1_000, {"because": "long ago"}),
+        ("member_alive", 2_000, {}),
+        ("member_suspected", 3_000, {"because": "no direct contact"}),
+        ("member_down", 4_500, {"observers": ["n1", "n2"]}),
+    ]
+    events = [
+        NodeEvent(at_ms, "n1", 1, number, kind, {"member": "n3", **fields})
+        for number, (kind, at_ms, fields) in enumerate(told, 1)
+    ]
+    lines = b"".join(event.to_line() + b"\n" for event in events)
+    (cluster.node("n1") / "events.jsonl").write_bytes(lines)
+    since = since_when(["n3"], ["n1", "n2"], doubts_told(cluster, ["n1", "n2"]))
+    assert since == (
+        f"suspected since {clock_time(3_000)} (no direct contact) "
+        f"and down since {clock_time(4_500)}"
+    )
+
+
+@pytest.mark.parametrize(
+    ("state", "cause"),
+    [
+        ("dead", "n3 is dead (it was killed); run `kvctl start n3` to restart it."),
+        ("paused", "n3 is paused; run `kvctl resume n3` to resume it."),
+        (
+            "up",
+            "Fault f7 affects the links between these nodes (cut: n1>n3); "
+            "run `kvctl heal f7` to remove it.",
+        ),
+    ],
+)
+def test_the_cause_of_a_suspicion_is_a_process_or_a_fault(state: str, cause: str) -> None:
+    status = status_of(node_status("n1", "up"), node_status("n3", state, reason="it was killed"))
+    faults = [LinkFault(id="f7", kind="link", links=(("n1", "n3"),), drop=True)]
+    assert list(causes_of(["n3"], ["n1"], status, faults)) == [cause]
+    [elsewhere] = causes_of(["n3"], ["n2"], status_of(node_status("n3", "up")), faults)
+    assert "no injected fault affects these links" in elsewhere
+
+
+@pytest.mark.parametrize(
+    ("r", "w", "mode", "told"),
+    [
+        (2, 2, "strict", "(2+2 > 3), so read and write quorums share at least 1 replica "),
+        (3, 3, "strict", "at least 3 replicas and a read sees the latest acknowledged write."),
+        (2, 2, "sloppy", "can still miss a write that a fallback node accepted"),
+        (1, 2, "strict", "(1+2 <= 3), so read and write quorums do not always overlap"),
+        (2, 1, "strict", "(2+1 <= 3), so read and write quorums do not always overlap"),
+    ],
+)
+def test_overlap_is_said_for_the_setting_in_force(r: int, w: int, mode: str, told: str) -> None:
+    assert told in overlap(3, r, w, mode)
+
+
+def test_data_centers_that_stop_the_same_requests_are_named_together() -> None:
+    config, _ = new_config("shop", UpOptions(dc={"eu": 3, "us": 3}))
+    quorum = next(one for one in explain_levels(config) if one.level == "quorum")
+    assert quorum.dark == "If data center eu or us is unreachable, writes and reads fail."
+
+
+def test_the_numbers_of_a_clock_and_the_ring_are_read_out() -> None:
+    assert clock_in_words([("n1", 3), ("n2", 1)]) == (
+        "Vector clock {n1:3, n2:1} records 3 writes coordinated by n1 and 1 by n2."
+    )
+    assert dot_in_words("n1:3") == "version n1:3 is the 3rd write to its key coordinated by n1"
+    owners = [OwnerDocument("n1", 20, 7, 0.41, 0.4), OwnerDocument("n2", 28, 9, 0.59, 0.6)]
+    told = list(explain_ring(RingDocument(4, "ab", 16, owners), 3))
+    assert "16 equal token ranges" in told[0] and "48 range replicas" in told[2]
+    assert "n1 is furthest above its target, with 20 replicas: 41.00% instead of 40.00%." in told
+    even = [OwnerDocument(node, 16, 8, 0.5, 0.5) for node in ("n1", "n2")]
+    told = list(explain_ring(RingDocument(4, "ab", 16, even), 2))
+    assert "No node in this cluster holds more than its target share." in told
+
+
+def test_siblings_are_named_with_the_command_that_tells_their_story() -> None:
+    *_, told, more, way_out, _ = explain_siblings({"my cart": ["n1:3", "n2:1", "n3:1"]}, 4)
+    assert more.startswith("4 other keys listed above")
+    assert "concurrent versions n1:3, n2:1 and n3:1" in told and "why 'my cart'" in told
+    assert "kvctl resolve KEY" in way_out
+    assert list(explain_siblings({}, 0))[-1] == "No keys in this cluster have siblings."
+
+
+PAIR = ComparisonRow(
+    a="n1", b="n2", state="repaired", partitions=8, bytes=90, full_copy_bytes=10_000
+)
+
+
+@pytest.mark.parametrize(
+    ("state", "leaves", "keys", "repaired", "expected"),
+    [
+        ("equal", 0, 0, 0, "are in sync across 8 shared ranges. n1 and n2 exchanged 90 bytes,"),
+        ("equal", 2, 0, 0, "2 leaves differed at first, but a concurrent repair had already fixed"),
+        ("different", 2, 3, 0, "differ on 3 keys in 2 leaves; nothing was repaired."),
+        ("different", 2, 3, 0, "90 bytes of hashes and keys"),
+        ("repaired", 2, 1, 0, "differed on 1 key, but a concurrent repair"),
+        ("repaired", 2, 3, 1, "repaired 1. A concurrent repair had already fixed the rest."),
+        ("repaired", 2, 3, 3, "repaired 3. n1 and n2 exchanged 90 bytes of hashes, keys and rec"),
+    ],
+)
+def test_a_pair_says_who_mended_what_differed(
+    state: str, leaves: int, keys: int, repaired: int, expected: str
+) -> None:
+    differing = {"leaves_differing": leaves, "keys_differing": keys, "keys_repaired": repaired}
+    told = " ".join(explain_pairs([replace(PAIR, state=state, **differing)]))
+    assert expected in told
+    assert told.endswith("99.1% less than a full copy (10,000 bytes).")
+
+
+@pytest.mark.parametrize(
+    ("keys", "size_bytes", "full_copy_bytes", "explained"),
+    [
+        (3, 5604, 5000, True),
+        (3, 5604, 15_679, True),
+        (3, 5604, 1_000_000, False),
+        (3, 600_000, 1_000_000, False),  # large records
+        (300, 15_000, 15_679, False),  # an empty disk
+    ],
+)
+def test_a_few_small_keys_that_cost_much_are_explained(
+    keys: int, size_bytes: int, full_copy_bytes: int, explained: bool
+) -> None:
+    row = replace(PAIR, leaves_differing=keys, keys_differing=keys)
+    *_, told = explain_pairs([replace(row, bytes=size_bytes, full_copy_bytes=full_copy_bytes)])
+    assert told.startswith("Finding one differing leaf takes") == explained
+
+
+@pytest.mark.parametrize(
+    ("level", "waits"), [("quorum", "W=3 of the replicas"), ("local", "the replicas in one data")]
+)
+def test_a_place_in_a_data_center_is_taken_by_a_node_of_the_same(level: str, waits: str) -> None:
+    config, _ = new_config("far", UpOptions(dc={"a": 3, "b": 3}, replicas=2, level=level))
+    told = list(explain_place(founding_map(config).ring, b"k", config.quorum, config.level))
+    steps = {line[0]: line for line in told}
+    assert waits in steps["5"]
+    assert "the first fallback node in its data center takes its place" in steps["6"]

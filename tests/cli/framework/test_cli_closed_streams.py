@@ -1,0 +1,136 @@
+"""Readers that go away: no work is given up for one of stderr, and none hides how a work ended."""
+
+from __future__ import annotations
+
+import io
+import subprocess
+import sys
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from kvctl.terminal.progress import Progress
+from kvctl.terminal.streams import ReaderGoneError, print_error
+from kvctl_node.errors import UnavailableError
+from tests.cli.cli_run import Command, CommandResult, without_reader
+from tests.cli.fake_client import FakeClient, stored
+from tests.cli.stopped_cluster import make_cluster
+
+KVCTL = (sys.executable, "-m", "kvctl")
+HALF_WRONG = b"".join(b'{"key":"k%d","value":"v"}\nnonsense\n' % number for number in range(50))
+SCENARIO = 'title = "t"\nquestion = "q"\nconclusion = "c"\n[[step]]\nrun = "kvctl status"\n'
+
+
+def test_no_closed_or_full_stderr_ends_a_load_or_hides_how_it_ended(
+    kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert kvctl("load", stdin=HALF_WRONG, closed=["stderr"]).code == 1
+    assert len(store.objects) == 50
+    if Path("/dev/full").exists():
+        with Path("/dev/full").open("w") as full:
+            monkeypatch.setattr("tests.cli.cli_run.without_reader", lambda: full)
+            assert kvctl("load", stdin=HALF_WRONG, closed=["stderr"]).code == 1
+
+
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        ("", 2),
+        ("frobnicate", 2),
+        ("put", 2),
+        ("get nope --debug", 1),
+        ("get down --debug", 3),
+        ("get twice", 6),
+        ("get defect", 74),
+        ("scan", 6),
+        ("resolve twice --merge false", 1),
+        ("resolve twice --pick n1:1", 0),
+        ("put twice x --blind", 0),
+    ],
+)
+@pytest.mark.parametrize("options", [(), ("-o", "json")], ids=["text", "json"])
+def test_a_closed_stderr_changes_no_exit_code(
+    line: str, options: tuple[str, ...], code: int, kvctl: Command, store: FakeClient
+) -> None:
+    heard: CommandResult | None = None
+    for closed in ((), ("stderr",)):
+        store.objects = {"twice": stored(b"a", b"b"), "once": stored(b"c")}
+        store.failures = {"down": UnavailableError("too few replicas.")}
+        store.failures["defect"] = RuntimeError("boom")  # type: ignore[assignment]
+        outcome = kvctl(*line.split(), *options, closed=closed)
+        assert outcome.code == code
+        assert heard is None or outcome.stdout == heard.stdout
+        heard = outcome
+
+
+@pytest.mark.parametrize("line", ["dump", "scan", "conflicts", "--help"])
+def test_a_command_that_reads_ends_quietly_when_nobody_reads_it(
+    line: str, kvctl: Command, store: FakeClient
+) -> None:
+    store.objects = {"a": stored(b"1", b"2"), "b": stored(b"3")}
+    assert kvctl(line, closed=["stdout"])[::2] == (0, "")
+
+
+def test_no_closed_stdout_hides_what_a_change_came_to(kvctl: Command, store: FakeClient) -> None:
+    outcome = kvctl("load", "-o", "json", stdin=HALF_WRONG, closed=["stdout", "stderr"])
+    assert outcome.code == 1
+    assert len(store.objects) == 50
+    store.objects["twice"] = stored(b"a", b"b")
+    assert kvctl("resolve", "twice", "-o", "json", closed=["stdout"]).code == 6
+    assert kvctl("put", "k", "v", "-o", "json", closed=["stdout"]).code == 0
+
+
+def test_a_demo_that_lost_its_audience_before_the_verdict_is_undecided(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr("kvctl.cli.commands.demo.perform", Mock(side_effect=ReaderGoneError))
+    scenario = tmp_path / "short.toml"
+    scenario.write_text(SCENARIO)
+    assert kvctl("run", str(scenario))[::2] == (7, "")
+
+
+class Terminal(io.StringIO):
+    """A terminal that keeps what is drawn."""
+
+    def isatty(self) -> bool:
+        return True
+
+
+def test_sentences_are_said_beside_a_progress_bar(monkeypatch: pytest.MonkeyPatch) -> None:
+    terminal = Terminal()
+    monkeypatch.setattr(sys, "stderr", terminal)
+    with Progress("load", total=10, wanted=True) as progress:
+        print_error("line 1: no record \x1b[2J.")
+        progress.advance(5)
+    print_error("1 refused.")
+    said = terminal.getvalue()
+    assert "line 1: no record \\x1b[2J.\n" in said
+    assert said.endswith("1 refused.\n")
+
+
+def test_a_progress_bar_whose_terminal_is_gone_ends_no_work(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with without_reader() as stderr:
+        monkeypatch.setattr(stderr, "isatty", lambda: True, raising=False)
+        monkeypatch.setattr(sys, "stderr", stderr)
+        with Progress("load", total=10, wanted=True) as progress:
+            print_error("line 1: no record.")
+            progress.advance(5)
+        assert progress.records == 1
+
+
+def test_a_shell_sees_the_exit_code_of_a_command_whose_stderr_it_cut_off() -> None:
+    """As `kvctl ... 2>&1 | head -0` does it: the reader is gone before a word is said."""
+    with without_reader() as stderr:
+        done = subprocess.run([*KVCTL, "frobnicate"], stderr=stderr, check=False)
+    assert done.returncode == 2
+
+
+def test_who_waits_for_news_ends_when_nobody_reads_them_any_more() -> None:
+    """`kvctl events -f --key job | head -1` has its line, and should not wait for another one."""
+    make_cluster()
+    with without_reader() as stdout:
+        done = subprocess.run([*KVCTL, "events", "-f"], stdout=stdout, timeout=30, check=False)
+    assert done.returncode == 0

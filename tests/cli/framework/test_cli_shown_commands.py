@@ -1,0 +1,126 @@
+"""Every command that is shown exists, and pasted into a shell it does what was said."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+
+import pytest
+
+from kvctl.cli.registry import COMMANDS
+from kvctl.text.command_hints import CLUSTERLESS, for_cluster, kvctl_command
+from kvctl.text.wrap import rows_of
+from tests.cli.cli_run import Command
+from tests.cli.fake_client import FakeClient, stored
+from tests.cli.hostile_keys import HOSTILE_KEYS, OTHER_COMMAND
+from tests.cli.shown_lines import (
+    IN_BACKTICKS,
+    command_words,
+    commands_in_text,
+    problem_of,
+    shown_commands,
+)
+
+BASH = shutil.which("bash")
+
+
+def test_every_shown_command_exists_with_its_options_and_arguments() -> None:
+    shown = list(shown_commands("kvctl", "node"))
+    names = {one.words[0] for one in shown if one.words}
+    assert names >= set(COMMANDS) - CLUSTERLESS, "the search finds nothing any more"
+    problems = [(one, one.problem) for one in shown]
+    assert [f"{one.source}: {why}: {one.text!r}" for one, why in problems if why] == []
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ("kvctl nodes add and rm change it.", "unknown command 'nodes'"),
+        ("kvctl config sets r=1", "unknown command 'config sets'"),
+        ("kvctl get KEY --explian shows why", "unknown option --explian"),
+        ("kvctl resolve makes it.", "resolve lacks KEY"),
+        ("kvctl restart lets the nodes use it.", "restart names no node"),
+        ("kvctl -c shop stauts", "unknown command 'stauts'"),
+        ("kvctl put KEY -w", "-w requires a value"),
+        ("run `kvctl stauts` to check", "unknown command 'stauts'"),
+        ("run `kvctl get cart --explian` to see why", "unknown option --explian"),
+        ("the node's data stays; run `kvctl resolve` first", "resolve lacks KEY"),
+        ("run `kvctl get '`a`'\n--explian`", "unknown option --explian"),
+    ],
+)
+def test_a_command_that_does_not_exist_is_noticed(text: str, problem: str) -> None:
+    (words,) = command_words(text)
+    assert problem in problem_of(words)
+
+
+@pytest.mark.parametrize(
+    ("text", "problems"),
+    [
+        ("let kvctl assign the ports", []),
+        ("a directory created by `kvctl check --out`", [""]),
+        ("a directory created by `kvctl check --outt`", ["unknown option --outt"]),
+        ("run `kvctl check --out` first", ["--out requires a value"]),
+    ],
+)
+def test_only_a_command_to_run_needs_its_arguments(text: str, problems: list[str]) -> None:
+    assert [shown.problem for shown in commands_in_text("a hint", text)] == problems
+
+
+def pasted(line: str) -> list[str]:
+    """What a shell calls kvctl with."""
+    assert BASH is not None
+    script = f'kvctl() {{ printf "%s\\0" "$@"; }}\n{line}'
+    done = subprocess.run([BASH, "-c", script], capture_output=True, check=True)
+    assert done.stderr == b""
+    return done.stdout.decode().split("\0")[:-1]
+
+
+@pytest.mark.skipif(BASH is None, reason="no bash here to paste into")
+@pytest.mark.parametrize("cluster", [(), ("-c", "shop")], ids=["one", "named"])
+@pytest.mark.parametrize("key", HOSTILE_KEYS, ids=ascii)
+def test_a_hint_about_any_key_pasted_does_what_it_says(
+    key: str, cluster: tuple[str, ...], kvctl: Command, store: FakeClient
+) -> None:
+    for command in (("put", "--blind", *cluster, "--", key, "b"), ("get", *cluster, "--", key)):
+        store.objects = {key: stored(b"a", b"c")}
+        stderr = kvctl(*command).stderr
+        hint = IN_BACKTICKS.search(stderr, stderr.index("\nhint: "))
+        assert hint is not None
+        rows = rows_of(stderr.splitlines()[-1], 20)
+        assert any(hint[0] in row for row in rows), "a narrow terminal does not break the command"
+        words = pasted(hint[1])
+        store.connected = {}
+        again = kvctl(*words)
+        assert store.connected["cluster"] == (cluster[1] if cluster else None)
+        assert store.of("get")[-1][0] == key
+        if command[0] == "put":
+            assert again.code == 6, "it shows the versions, and chooses none"
+        else:
+            assert again.code == 0
+            assert store.get(key).value == b"a"
+
+
+def test_a_named_cluster_is_named_in_every_command() -> None:
+    known = list(COMMANDS)
+    text = (
+        "kvctl status shows why; `kvctl up` starts it. this kvctl keeps kvctl -c a down, kvctl ls."
+    )
+    assert for_cluster(text, None, known) == text
+    assert for_cluster(text, "shop", known) == (
+        "kvctl -c shop status shows why; `kvctl -c shop up` starts it. "
+        "this kvctl keeps kvctl -c a down, kvctl ls."
+    )
+    assert set(known) > CLUSTERLESS
+
+
+def test_apostrophes_do_not_hide_a_command_from_the_cluster_option() -> None:
+    text = "the node's disk is full; run `kvctl status` to see the other nodes' disks"
+    assert "`kvctl -c shop status`" in for_cluster(text, "shop", list(COMMANDS))
+
+
+def test_a_key_that_reads_like_a_command_is_left_alone() -> None:
+    for key in (OTHER_COMMAND, f"it's {OTHER_COMMAND}", f"\n{OTHER_COMMAND}", f"`{OTHER_COMMAND}`"):
+        line = kvctl_command("resolve", key, options=("--pick", "n1:1"))
+        named = for_cluster(f"it's safe to run `{line}`", "shop", list(COMMANDS))
+        (shown,) = IN_BACKTICKS.findall(named)
+        assert pasted(shown) == ["-c", "shop", *pasted(line)]

@@ -1,0 +1,293 @@
+"""The form of the command line itself: options, help, errors, exit codes."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from kvctl.cli.context import GlobalOptions, all_commands, fields_of
+from kvctl.cli.registry import ALIASES, COMMANDS
+from kvctl.cli.suggestions import equivalents, hint_for_command
+from kvctl_node import VERSION
+from tests.cli.cli_run import Command
+from tests.cli.fake_client import FakeClient, stored
+from tests.cli.shown_lines import command_words, problem_of
+from tests.cli.stopped_cluster import make_cluster
+
+HELP = "run `kvctl get --help` for usage"
+NO_SUGGESTION = "run `kvctl --help` to list the commands"
+DASH = "use -- before a value that starts with a dash: `kvctl put KEY -- -5`"
+QUORUMS = "use -r to set the read quorum and -w to set the write quorum"
+
+
+def test_every_command_explains_itself_and_each_of_its_options(kvctl: Command) -> None:
+    found = list(all_commands())
+    for command in found:
+        outcome = kvctl(*command.path.split(), "--help")
+        assert outcome.code == 0 and f"Usage: kvctl {command.path}" in outcome.text
+        assert "<class" not in outcome.text, "a required option has no default to show"
+        assert [one.name for one in command.parameters if not one.about] == []
+        for one in set(command.parameters) - set(fields_of(GlobalOptions)):
+            assert not one.flags or ", ".join(one.flags) in outcome.text
+    summaries = {one.path: one.summary for one in found if " " not in one.path}
+    assert summaries == {
+        name: entry.summary for name, entry in COMMANDS.items() if not entry.is_group
+    }
+
+
+def test_global_options_are_listed_only_in_the_root_help(kvctl: Command) -> None:
+    root = kvctl("--help").text
+    for option in fields_of(GlobalOptions):
+        assert f"\n  {', '.join(option.flags)}" in root
+    assert all(name in root for name in ("KVCTL_HOME", "KVCTL_CLUSTER", "NO_COLOR"))
+    for line in ("get", "node", "node add"):
+        text = kvctl(*line.split(), "--help").text
+        assert "Global options:\n  Run `kvctl --help`" in text
+        assert "--no-color" not in text and "--cluster" not in text
+
+
+def test_diagram_formats_are_listed_only_where_they_apply(kvctl: Command) -> None:
+    assert "<table|plain|json|jsonl|shiviz|mermaid>" in kvctl("events", "--help").text
+    assert "|mermaid>" in kvctl("lab", "open", "--help").text
+    for text in (kvctl("--help").text, kvctl("get", "--help").text, kvctl("ls", "-oxml").stderr):
+        assert "jsonl" in text and "shiviz" not in text and "mermaid" not in text
+    for diagram in ("shiviz", "mermaid"):
+        assert kvctl("-o", diagram, "events").code == 5, "accepted, but there is no cluster"
+        assert f"does not support -o {diagram}" in kvctl("-o", diagram, "ls").stderr
+
+
+@pytest.mark.parametrize("name", ["get", "put", "del", "up", "check"])
+def test_the_help_explains_each_quorum_mode_by_name(name: str, kvctl: Command) -> None:
+    text = " ".join(kvctl(name, "--help").text.split())
+    assert re.search(r"sloppy[^:.]*: fallback nodes [^.]*\. `?strict`?: only primary", text)
+
+
+def test_help_lists_every_command_with_its_summary(kvctl: Command) -> None:
+    outcome = kvctl("--help")
+    assert outcome.code == 0
+    for name, entry in COMMANDS.items():
+        assert re.search(rf"^  {name} +{re.escape(entry.summary)}$", outcome.text, re.M), name
+    assert kvctl("help", "node").text == kvctl("node", "--help").text
+    assert "run.lab" in kvctl("lab", "--help").text, "the examples of the usual command"
+
+
+@pytest.mark.parametrize("line", [(), ("config",), ("-o", "json", "node")])
+def test_without_a_command_the_help_is_shown_as_an_error(
+    line: tuple[str, ...], kvctl: Command
+) -> None:
+    outcome = kvctl(*line)
+    assert (outcome.code, outcome.stdout) == (2, b"")
+    assert outcome.stderr.startswith("Usage: kvctl")
+
+
+def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
+    assert kvctl("--version").text == f"kvctl {VERSION}\n"
+    assert kvctl("get", "--version", "k").text == f"kvctl {VERSION}\n"
+
+
+@pytest.mark.parametrize(
+    ("line", "message", "hint"),
+    [
+        ("gte k", "unknown command 'gte'", "did you mean `get`?"),
+        ("frobnicate", "unknown command 'frobnicate'", NO_SUGGESTION),
+        ("member list", "unknown command 'member'", "did you mean `status`?"),
+        ("endpoint health", "unknown command 'endpoint'", "did you mean `status --check`?"),
+        ("n1 kill", "unknown command 'n1'", "did you mean `kill n1`?"),
+        ("node remove n1", "unknown command 'node remove'", "did you mean `node rm`?"),
+        ("config shwo", "unknown command 'config shwo'", "did you mean `show`?"),
+        ("get k --explian", "unknown option --explian", "did you mean --explain?"),
+        ("link n1>n2 --cut", "unknown option --cut", "did you mean --drop?"),
+        ("status --json", "unknown option --json", "did you mean -o json?"),
+        ("put k v --w 2", "unknown option --w", "did you mean -w?"),
+        ("events --last 5", "unknown option --last", "did you mean --tail?"),
+        ("up --node 3", "unknown option --node", "did you mean --nodes?"),
+        (
+            "get --prefix user:",
+            "unknown option --prefix",
+            "run `kvctl scan PREFIX` to list matching keys and their values",
+        ),
+        ("put x -5", "unknown option -5", DASH),
+        ("get", "missing argument KEY", HELP),
+        ("get k --mode", "--mode requires a value", HELP),
+        ("get k --explain=yes", "--explain does not take a value", ""),
+        ("get k --mode stric", "--mode must be sloppy or strict, not 'stric'", ""),
+        ("get k -r 0", "-r must be a positive integer, not '0'", ""),
+        ("lab --seed -1", f"--seed must be an integer from 0 to {10**18}, not '-1'", ""),
+        ("node add --count 999", "--count must be an integer from 1 to 256, not '999'", ""),
+        ("up --capacity n1", "--capacity must have the form NODE=X,..., not 'n1'", ""),
+        (
+            "get k --timeout soon",
+            "--timeout must be a duration, not 'soon'",
+            "use a number with a unit, such as 200ms, 5s, 10m or 1h30m",
+        ),
+        (
+            "put a b c",
+            "unexpected argument 'c'",
+            "quote a value that contains spaces: `kvctl put KEY 'TWO WORDS'`",
+        ),
+        ("stop", "no nodes specified", "specify one or more nodes, or use --all"),
+        ("kill n1 --all", "--all cannot be used together with node names", ""),
+        ("put k v --blind --context x", "--blind and --context cannot be used together", ""),
+        ("up --fg --no-wait", "--fg and --no-wait cannot be used together", ""),
+        (
+            "bench -r 1",
+            "-r and -w require --target",
+            "to change the quorums of a kvctl cluster, use `kvctl config set r=2`",
+        ),
+        (
+            "config set replicas=5",
+            "unknown setting 'replicas'",
+            "set the replication factor when you create the cluster, with `kvctl up --replicas N`",
+        ),
+    ],
+)
+def test_a_usage_error_is_one_sentence_a_hint_and_exit_code_2(
+    line: str, message: str, hint: str, kvctl: Command
+) -> None:
+    outcome = kvctl(*line.split())
+    assert (outcome.code, outcome.stdout) == (2, b"")
+    assert outcome.stderr.splitlines() == [f"error: {message}", *[f"hint: {hint}"] * bool(hint)]
+    as_json = kvctl("-o", "json", *line.split()).error
+    assert as_json == {"code": 2, "kind": as_json["kind"], "message": message, "hint": hint}
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        (
+            "status n1",
+            "run `kvctl status` to see all nodes, or `kvctl logs n1` to read this node's log",
+        ),
+        ("down n1", "run `kvctl stop n1` to stop a single node"),
+        ("down shop", "use -c to select a cluster: `kvctl -c NAME down`"),
+        ("kill all", "use --all to select all nodes"),
+        (
+            "exec n1 sh",
+            "omit the node name: `kvctl exec -- CMD` runs a command on this machine, not on a node",
+        ),
+        ("node add 2", "run `kvctl node add --count 2` to add that many nodes"),
+        ("backup FILE", "specify a directory; it is created if it does not exist"),
+        ("backup FILE/new", "specify a directory; it is created if it does not exist"),
+        (
+            "restore FILE",
+            "specify a backup directory, or run `kvctl load FILE` to import a file of records",
+        ),
+        (
+            "restore DIR/backup.json",
+            "run `kvctl restore DIR` to restore the backup that contains this file",
+        ),
+        ("check --out FILE", "pass a directory to --out; kvctl creates it if necessary"),
+        ("check --analyse FILE", "pass a directory created by `kvctl check --out`"),
+    ],
+)
+def test_what_is_mistaken_for_something_else_leads_to_the_right_command(
+    line: str, hint: str, kvctl: Command, tmp_path: Path
+) -> None:
+    for name in ("people.csv", "backup.json"):
+        (tmp_path / name).write_text("id,name\n")
+    make_cluster()
+    for word, place in {"FILE": tmp_path / "people.csv", "DIR": tmp_path}.items():
+        line, hint = line.replace(word, str(place)), hint.replace(word, str(place))
+    outcome = kvctl(*line.split())
+    assert outcome.code == 2
+    assert outcome.stderr.splitlines()[1] == f"hint: {hint}"
+
+
+def test_every_command_that_is_suggested_for_a_habit_exists() -> None:
+    cells = {here for _, here in equivalents()}
+    suggested = [cell.strip("`").split() for cell in cells if re.fullmatch("`[a-z][^`]*`", cell)]
+    suggested += [words for cell in cells for words in command_words(cell)]
+    assert len(suggested) > 50
+    assert problem_of(["frobnicate"]).startswith("unknown")
+    assert [words for words in suggested if problem_of(words).startswith("unknown")] == []
+
+
+def test_each_foreign_name_has_one_equivalent() -> None:
+    typed = [words for words, _ in equivalents()]
+    assert len(typed) == len(set(typed))
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("put k -5 -w 2", DASH),
+        ("put k -text", DASH),
+        ("put k -----BEGIN", DASH),
+        ("put k v --ttl 5", "run `kvctl put --help` for usage"),
+        ("put k v -x", "run `kvctl put --help` for usage"),
+        ("put k v --consistency quorum", QUORUMS),
+        ("get k --consistency=one", QUORUMS),
+        ("ls --consistency one", "run `kvctl ls --help` for usage"),
+        ("link n1>n2 --latency 5ms", "did you mean --delay?"),
+        ("get k --latency", HELP),
+        ("drain n1", "did you mean `stop`?"),
+        ("bring", "did you mean `ring`?"),
+        *((word, NO_SUGGESTION) for word in ("sing", "login", "verify", "flush", "cleanup")),
+    ],
+)
+def test_a_suggestion_is_given_only_when_it_is_plausible(
+    line: str, hint: str, kvctl: Command
+) -> None:
+    outcome = kvctl(*line.split())
+    assert (outcome.code, outcome.stderr.splitlines()[1]) == (2, f"hint: {hint}")
+
+
+@pytest.mark.parametrize(
+    ("wrong", "hint"),
+    [
+        ("statsu", "did you mean `status`?"),
+        ("strat", "did you mean `start`?"),  # a slip of the finger may change something
+        ("pput", "did you mean `put`?"),
+        ("stat", "did you mean `status`?"),  # and not start
+        ("heap", "did you mean `help`?"),  # and not heal
+        ("top", "did you mean `status --watch`?"),  # and not stop
+        ("partitions", "did you mean `ring`?"),  # and not partition
+        ("partion", "did you mean `partition`?"),
+        ("show", NO_SUGGESTION),
+        ("write", "did you mean `put`?"),  # and not wait
+    ],
+)
+def test_a_suggestion_never_leads_from_reading_to_changing(wrong: str, hint: str) -> None:
+    assert hint_for_command(wrong) == hint
+
+
+def test_help_knows_topics_before_commands_then_words_and_commands(kvctl: Command) -> None:
+    for asked, told in {
+        "events": "| `hint_stored` |",  # errors point there
+        "config explain": "Usage: kvctl config explain",
+        "rm": "Usage: kvctl del",
+        "merkle tree": "$ kvctl ",
+        "Tombstones": "$ kvctl ",
+        "exit code 3": "code 3**: Unavailable: the request failed",
+        "3": "code 3**: Unavailable: the request failed",
+        "vector clock": "**vector clock** (also: version vector",
+    }.items():
+        assert told in kvctl("help", *asked.split()).text, asked
+    assert "did you mean `kvctl help exit-codes`?" in kvctl("help", "exit").stderr
+    assert kvctl("help", "99").code == kvctl("help", "moon").code == 2
+    assert "kvctl help keys" in kvctl("help", "context", "-o", "json").document["text"]
+    assert kvctl("help", "put", "-o", "json").document["text"] == kvctl("put", "--help").text
+
+
+def test_words_of_other_tools_that_mean_the_same_work(kvctl: Command, store: FakeClient) -> None:
+    for word in ("rm", "delete"):
+        store.put("k", "v")
+        assert kvctl(word, "k").code == 0
+        assert not store.get("k").found
+    assert kvctl("list").code == 0
+    assert kvctl("health").code == 5  # there is no cluster
+    assert all(words[0] in COMMANDS for words in ALIASES.values())
+    assert not ALIASES.keys() & COMMANDS.keys()
+
+
+def test_global_options_stand_anywhere_and_the_later_one_wins(
+    kvctl: Command, store: FakeClient
+) -> None:
+    store.objects["k"] = stored(b"v")
+    assert kvctl("-o", "json", "get", "k").document["key"] == "k"
+    assert kvctl("-ojson", "get", "k", "--output=plain").stdout == b"v"
+    kvctl("-c", "a", "--timeout", "2s", "get", "k", "-c", "b")
+    assert store.connected == {"cluster": "b", "timeout_s": 2.0, "dc": None, "level": None}
+    assert kvctl("config", "-o", "json", "explain", "r=1").document["r"] == 1

@@ -1,0 +1,48 @@
+"""With sampling on, `watch` accounts for every write: as a record, or as missed."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from kvctl.cli.commands.watch import ChangeFeed
+from kvctl.cluster.manager import Cluster
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+from kvctl_node.config.node_directory import EVENT_FILE
+from tests.cli.cli_run import Command
+
+BATCHED, SINGLE = 1000, 50
+CONFIG = ClusterConfig(nodes=(NodeSpec("n1"),), quorum=QuorumConfig(1, 1, 1))
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_records_and_missed_writes_add_up(restart: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    with Cluster(config=CONFIG) as cluster:
+        monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+        feed = ChangeFeed(cluster.directory, None)
+        start = feed.position
+        with cluster.client() as client:
+            with client.batch() as batch:
+                batch.put_all((f"k{number}", b"v") for number in range(BATCHED))
+            for number in range(SINGLE):
+                client.put(f"single{number}", "v")
+        if not restart:  # an idle node reports the end of the gap without another write
+            events, total = feed.events(), 0
+            while total < BATCHED + SINGLE:
+                event = next(events)
+                total += event.kind == "key_written"
+                total += event.fields["count"] if event.kind == "writes_skipped" else 0
+        feed.close()
+        cluster.restart("n1")  # also refills the sampling budget, so the next write is recorded
+        with cluster.client() as client:
+            client.put("last", "v")
+        recorded = (cluster.directory.node("n1") / EVENT_FILE).read_text().count('"key_written"')
+        options = ("--after", start, "--limit", str(recorded), "--keys-only", "-o", "jsonl", "-q")
+        watched = Command(monkeypatch)("watch", *options)
+
+    missed = sum(line["missed"] for line in watched.lines)
+    assert missed > 0
+    assert len(watched.lines) + missed == BATCHED + SINGLE + 1
+    warned = re.findall(r"warning: missed ([\d,]+) write", watched.stderr)
+    assert sum(int(count.replace(",", "")) for count in warned) == missed
