@@ -19,8 +19,8 @@ import msgspec
 from kvctl.errors import ClusterNotFoundError, CopiedClusterError, HomeError, NewerFormatError
 from kvctl_node import VERSION, is_later
 from kvctl_node.config import NAME_PATTERN, ClusterConfig
-from kvctl_node.config.config_file import encode_config, load_config
-from kvctl_node.config.node_directory import DATABASE_FILE, NODES_FOLDER, STDERR_FILE, node_home
+from kvctl_node.config.loader import encode_config, load_config
+from kvctl_node.config.node_layout import DATABASE_FILE, NODES_FOLDER, STDERR_FILE, node_home
 from kvctl_node.errors import ConfigError
 
 FORMAT_VERSION = 2

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from kvctl_node.ownership.ring.claim import share_out
-from kvctl_node.ownership.ring.key_hash import PlacedKeys, hash_of
-from kvctl_node.ownership.ring.partition_map import NO_PREVIOUS, PartitionMap
-from kvctl_node.ownership.ring.server import Server
+from kvctl_node.ring.claim import share_out
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
+from kvctl_node.ring.partitioner import PlacedKeys, hash_of
 
 
 def first_ring(servers: Collection[Server], *, partitions: int, n: int) -> PartitionMap:

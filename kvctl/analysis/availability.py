@@ -33,7 +33,7 @@ from kvctl.schemas.faults import ClusterOutlook, SideOutlook
 from kvctl.text.node_names import listed_names, natural_order
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
-from kvctl_node.ownership.ring.partition_map import PartitionMap
+from kvctl_node.ring.partition_map import PartitionMap
 
 Sides = tuple[frozenset[str], ...]
 Unproven = tuple[tuple[str, frozenset[int]], ...]

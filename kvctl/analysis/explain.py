@@ -27,9 +27,9 @@ from kvctl.text.plural import counted
 from kvctl.text.width import cut_middle, steady
 from kvctl_node import VERSION
 from kvctl_node.config import QuorumConfig
-from kvctl_node.ownership.ring.key_hash import LEAVES_PER_PARTITION, leaf_of
-from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION, leaf_of
 
 
 class Explanation(NamedTuple):

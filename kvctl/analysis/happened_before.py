@@ -24,7 +24,7 @@ import msgspec
 
 from kvctl.text.escaping import printable
 from kvctl.text.node_names import natural_order
-from kvctl_node.causality.trace_clock import EVENTS_PER_LIFE
+from kvctl_node.protocol.event_clock import EVENTS_PER_LIFE
 from kvctl_node.protocol.events import NodeEvent
 
 SHIVIZ_PATTERN = r"(?<host>\S+) (?<clock>\{.*\})\n(?<event>.*)"

@@ -2,7 +2,7 @@
 
 Nodes are asked every second, or every two seconds in quiet times. A step takes two seconds, so a
 step without an answer means that the node was away. Latencies are from a sample of the operations
-(`kvctl_node.requests.traces.operations`).
+(`kvctl_node.coordinator.recent_operations`).
 """
 
 from __future__ import annotations

@@ -14,8 +14,8 @@ from collections.abc import Callable, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from kvctl_node.ownership.ring.key_hash import GROUP_PARTITIONS, LEAVES_PER_PARTITION
 from kvctl_node.protocol.admin_messages import HashesAnswer, KeyRow
+from kvctl_node.ring.partitioner import GROUP_PARTITIONS, LEAVES_PER_PARTITION
 
 HASH_DIGITS = 32
 EMPTY_HASH = "0" * HASH_DIGITS

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from kvctl.analysis.model.connectivity import cut_links, reach_of, serving_nodes
 from kvctl.analysis.model.state import ClusterView
-from kvctl_node.ownership.ring.preference_list import Slot, walk
+from kvctl_node.ring.preference_list import Slot, walk
 
 
 class KeyWalk(NamedTuple):

@@ -26,7 +26,7 @@ from kvctl.bench.workload import KEY_PREFIX, Measurement, WorkloadClient, Worklo
 from kvctl.client.client import Client
 from kvctl.schemas.reports import BenchDocument
 from kvctl_node.errors import StoreError
-from kvctl_node.runtime.open_files import allow_open_files
+from kvctl_node.runtime.fd_limits import allow_open_files
 
 
 def remove_keys(client: Client, run: int | None = None) -> int:

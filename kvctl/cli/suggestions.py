@@ -16,7 +16,7 @@ from kvctl.cli.registry import COMMANDS
 from kvctl.manual.pages import page_text
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.escaping import command as command_words
-from kvctl_node.config.unknown_names import did_you_mean, nearest
+from kvctl_node.config.suggestions import did_you_mean, nearest
 
 _ROW = re.compile(r"^\| (`[^|]+`) \| ([^|]+) \|", re.MULTILINE)
 _CODE = re.compile(r"`([^`]+)`")

@@ -34,7 +34,7 @@ from kvctl.client.request_loop import RequestLoop
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl_node.causality.restored_object import KeptObject
+    from kvctl_node.causality.restore import KeptObject
 
 IN_FLIGHT_MAX = 65_536
 IN_FLIGHT_BYTES_MAX = 64 * 1024 * 1024

@@ -42,7 +42,7 @@ from kvctl_node.protocol.client_messages import (
     StatusDone,
 )
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.open_files import allow_open_files, client_files
+from kvctl_node.runtime.fd_limits import allow_open_files, client_files
 
 DEFAULT_TIMEOUT_S = 5.0
 SCAN_PAGE_KEYS = 500

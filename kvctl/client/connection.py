@@ -28,7 +28,7 @@ from kvctl.client.sockets import NodeSockets, Socket
 from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX, PutsDone, ReplyMessage
 from kvctl_node.protocol.codec import decode_replies, encode_frame
-from kvctl_node.runtime.sockets.socket_poll import TO_READ_OR_SEND, SocketPoll
+from kvctl_node.runtime.transport.poller import TO_READ_OR_SEND, SocketPoll
 
 # Plain integers: comparing with a member of an enum costs as much as a frame does.
 _NOBLOCK, _EVENTS = int(zmq.NOBLOCK), int(zmq.EVENTS)

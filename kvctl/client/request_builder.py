@@ -29,7 +29,7 @@ from kvctl.client.request import (
 )
 from kvctl.client.request_loop import RequestLoop
 from kvctl_node.causality.context_token import decode_token, token_from_text
-from kvctl_node.causality.restored_object import encode_kept
+from kvctl_node.causality.restore import encode_kept
 from kvctl_node.config import ClusterConfig, QuorumMode
 from kvctl_node.config.data_centers import Level
 from kvctl_node.errors import ConfigError, InvalidRequestError, TooLargeError
@@ -43,7 +43,7 @@ from kvctl_node.protocol.client_messages import (
 )
 
 if TYPE_CHECKING:
-    from kvctl_node.causality.restored_object import KeptObject
+    from kvctl_node.causality.restore import KeptObject
 
 # Plain integers: reading an enum member costs a tenth of a whole request.
 _OVERWRITE, _CONTEXT, _BLIND, _RESTORE = (int(kind) for kind in PutKind)

@@ -23,7 +23,7 @@ from kvctl.errors import ConflictError
 from kvctl.text.command_hints import kvctl_command
 from kvctl_node.causality.causal_context import Dot, fold_dot, fold_version
 from kvctl_node.causality.context_token import encode_token, token_to_text
-from kvctl_node.causality.siblings import (
+from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     Sibling,
     StoredObject,

@@ -17,7 +17,7 @@ from kvctl.client.results import GetResult, KeyOnly
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import OverloadedError, UnavailableError
-from kvctl_node.ownership.ring.key_hash import partition_of
+from kvctl_node.ring.partitioner import partition_of
 
 OTHER_COORDINATORS_MAX = 3
 """Nodes to try in search of a larger side of a partition. Each may cost a request timeout."""

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import zmq
 
-from kvctl_node.runtime.security import CLIENT_KEY_NAME, key_path, load_key, load_public_key
+from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, key_path, load_key, load_public_key
 
 Socket = zmq.Socket[bytes]
 Context = zmq.Context[Socket]

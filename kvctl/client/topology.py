@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from kvctl_node.config import QuorumConfig
-from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.protocol.client_messages import Description
+from kvctl_node.ring.partition_map import PartitionMap
 
 
 class ClusterMap(NamedTuple):

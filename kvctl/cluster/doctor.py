@@ -58,11 +58,11 @@ from kvctl.paths import REMOVED_MARK, ClusterDirectory, cluster_directories
 from kvctl.text.plural import counted
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.node_directory import NODES_FOLDER, read_exit_record
+from kvctl_node.config.node_layout import NODES_FOLDER, read_exit_record
 from kvctl_node.errors import ConfigError, StoreError
 from kvctl_node.protocol.admin_messages import CHANGES
-from kvctl_node.runtime.security import CLIENT_KEY_NAME, create_keys, key_path
-from kvctl_node.storage.past_identity import read_past_identity
+from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
+from kvctl_node.storage.offline_identity import read_past_identity
 
 Processes = Mapping[str, ProcessIdentity]
 

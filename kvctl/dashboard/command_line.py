@@ -13,7 +13,7 @@ from kvctl.analysis.model.state import ClusterView
 from kvctl.dashboard.actions.commands import COMMANDS, Meaning, meaning
 from kvctl.text.command_hints import command_line
 from kvctl.text.shell_split import words_of
-from kvctl_node.config.unknown_names import did_you_mean
+from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
 IN_A_SHELL = frozenset(

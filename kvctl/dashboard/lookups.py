@@ -17,7 +17,7 @@ from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, Version
 from kvctl.client import ScanGaps
 from kvctl.cluster.monitoring.logs import NodeFiles, stamped
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S
-from kvctl_node.config.node_directory import LOG_FILE
+from kvctl_node.config.node_layout import LOG_FILE
 
 if TYPE_CHECKING:
     from kvctl.client import GetResult

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from kvctl.demos.scenario import Scenario, parse_scenario
-from kvctl_node.config.unknown_names import did_you_mean
+from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
 COURSE = (

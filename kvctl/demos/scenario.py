@@ -44,8 +44,8 @@ from kvctl.demos.variables import NAME, Variables, names_in
 from kvctl.text.durations import parse_duration
 from kvctl.text.escaping import printable
 from kvctl_node.config import ClusterConfig, LimitsConfig, RepairConfig, StorageConfig, TimingConfig
-from kvctl_node.config.documents import UNREADABLE, plain_text, read_toml, why_unreadable
-from kvctl_node.config.unknown_names import hint_for_name, plain_reason
+from kvctl_node.config.parsing import UNREADABLE, plain_text, read_toml, why_unreadable
+from kvctl_node.config.suggestions import hint_for_name, plain_reason
 from kvctl_node.errors import ConfigError, StoreError
 
 STEPS_MAX = 200

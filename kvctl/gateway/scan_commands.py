@@ -19,7 +19,7 @@ from kvctl.gateway.context import Command, Store
 from kvctl.gateway.resp_parser import number_in
 from kvctl.gateway.session import Answer
 from kvctl_node.errors import StoreError
-from kvctl_node.ownership.ring.key_hash import partition_of
+from kvctl_node.ring.partitioner import partition_of
 
 PAGE_KEYS: Final = 500
 _COUNT: Final = 10

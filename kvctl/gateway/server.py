@@ -29,8 +29,8 @@ from kvctl.gateway.session import CONNECTIONS_MAX, Session
 from kvctl.gateway.settings import HOST, read_settings
 from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import ConfigError
-from kvctl_node.runtime.garbage_schedule import GarbageSchedule
-from kvctl_node.runtime.open_files import allow_connections, client_files
+from kvctl_node.runtime.fd_limits import allow_connections, client_files
+from kvctl_node.runtime.python_gc import GarbageSchedule
 
 # ------------------------------------------------------------------ service
 # The process of a gateway. It ends when its cluster is stopped or removed.

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from kvctl.paths import ClusterDirectory, write_private_file
-from kvctl_node.config.documents import UNREADABLE
+from kvctl_node.config.parsing import UNREADABLE
 from kvctl_node.errors import ConfigError
 
 SETTINGS_FILE: Final = "gateway.json"

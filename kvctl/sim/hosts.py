@@ -23,9 +23,6 @@ from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.core.node import Node
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.identity import IS_COPY, open_identity
-from kvctl_node.ownership.ring.key_hash import partition_of
-from kvctl_node.ownership.ring.partition_map import PartitionMap
-from kvctl_node.ownership.topology.founding import founding_uuid
 from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.admin_messages import NewMember
@@ -33,6 +30,9 @@ from kvctl_node.protocol.client_messages import ClientReply, ClientRequest
 from kvctl_node.protocol.codec import decode_each_reply, encode_frame
 from kvctl_node.protocol.peer_frames import decode_requests
 from kvctl_node.protocol.peer_messages import PeerFrame
+from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.ring.partitioner import partition_of
+from kvctl_node.topology.initial import founding_uuid
 
 WALL_START_MS = 1_700_000_000_000
 CLIENT = b"client"

@@ -17,9 +17,9 @@ from operator import itemgetter
 from typing import NamedTuple, Protocol
 
 from kvctl_node.errors import CorruptRecordError, StorageError, StorageFullError
-from kvctl_node.ownership.ring.key_hash import PlacedKeys
 from kvctl_node.ports import HintedKey, HintQueue, Position, Record, ScanPage, StoredEntry
 from kvctl_node.protocol.status import StorageStats
+from kvctl_node.ring.partitioner import PlacedKeys
 
 
 class QueuedHint(NamedTuple):

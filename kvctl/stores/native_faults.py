@@ -21,9 +21,9 @@ from kvctl.cluster.monitoring.admin_connections import looks
 from kvctl.errors import ClusterUnreachableError
 from kvctl.stores.fault_schedule import DiskHarm, FaultKind, PlannedFault
 from kvctl.stores.target import Course
-from kvctl_node.config.node_directory import DATABASE_FILE
+from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.errors import StoreError
-from kvctl_node.protocol.machine_fault import AFTER_A_COMMIT, MACHINE_FAULT, MachineFault
+from kvctl_node.protocol.host_fault import AFTER_A_COMMIT, MACHINE_FAULT, MachineFault
 
 CHANGE_S = 30.0
 """Time limit for a change of members to begin; after that, other faults have to end first."""

@@ -29,7 +29,7 @@ from typing import IO
 
 import msgspec
 
-from kvctl_node.config.documents import UNREADABLE, mended_json, unicode_encoding
+from kvctl_node.config.parsing import UNREADABLE, mended_json, unicode_encoding
 
 PIECE_BYTES = 16 * 1024 * 1024
 """At most so much of a line is read at once."""

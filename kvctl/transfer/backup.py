@@ -7,7 +7,7 @@ Without its `backup.json` a backup is not complete, and is refused. `gzip -dc DI
 kvctl load` reads the records, too.
 
 Siblings come back as siblings, and with their clocks, so that dumps of both clusters are equal
-(`kvctl_node.causality.restored_object` says under which names). What a key has in the cluster is
+(`kvctl_node.causality.restore` says under which names). What a key has in the cluster is
 read before it is restored: if it is the same already, nothing is written.
 """
 
@@ -33,9 +33,9 @@ from kvctl.transfer.entries import Entry, LoadedRecord
 from kvctl.transfer.jsonl import kept_of, line_too_long, parse_kept, read_lines
 from kvctl.transfer.loader import Fate, Loader, OnRefusal, delete_found
 from kvctl.transfer.ring_order import together
-from kvctl_node.causality.restored_object import KeptObject
+from kvctl_node.causality.restore import KeptObject
 from kvctl_node.config import QuorumConfig
-from kvctl_node.config.documents import UNREADABLE
+from kvctl_node.config.parsing import UNREADABLE
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 RECORDS = "records.jsonl.gz"

@@ -10,7 +10,7 @@ from itertools import chain
 from typing import IO, Any
 
 from kvctl.text.escaping import command
-from kvctl_node.config.documents import ForeignEncodingError, unicode_encoding
+from kvctl_node.config.parsing import ForeignEncodingError, unicode_encoding
 from kvctl_node.errors import InvalidRequestError
 
 CHUNK_BYTES = 64 * 1024

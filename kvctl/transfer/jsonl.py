@@ -29,8 +29,8 @@ from kvctl.text.escaping import command
 from kvctl.text.json_stream import UNCLOSED, Text, json_texts
 from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, normalized, shown_names
 from kvctl.transfer.input_stream import ENCODING_HINT
-from kvctl_node.causality.restored_object import KeptObject
-from kvctl_node.config.documents import UNREADABLE, why_unreadable
+from kvctl_node.causality.restore import KeptObject
+from kvctl_node.config.parsing import UNREADABLE, why_unreadable
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:

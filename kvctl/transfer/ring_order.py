@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 
 from kvctl.transfer.entries import Entry, LoadedRecord
-from kvctl_node.ownership.ring.key_hash import hash_of
+from kvctl_node.ring.partitioner import hash_of
 
 SORTED_LINES = 8192
 """A thousand partitions get eight lines each, about."""

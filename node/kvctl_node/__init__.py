@@ -5,54 +5,55 @@ them have to store a put, and R to answer a get.
 
     the client's frame comes in
        1 runtime/event_loop                          a turn: take in, handle, COMMIT, then send
-       2 runtime/sockets/zmq_transport               the node's sockets, over CURVE
+       2 runtime/transport/zmq_transport             the node's sockets, over CURVE
        3 protocol/codec                              a frame is decoded into requests
        4 core/node                                   hands each to the part that understands it
     it finds its nodes
-       5 requests/routing                            coordinate it here, or forward it? It asks:
-       6 requests/checks                             is the request sound?
-       7 requests/slots                              which nodes fill the N slots of the key now?
+       5 coordinator/routing                         coordinate it here, or forward it? It asks:
+       6 coordinator/validation                      is the request sound?
+       7 coordinator/replica_plan                    which nodes fill the N slots of the key now?
     it is stored here
-       8 requests/puts/put_coordinator               one put, up to the last acknowledgement
-       9 replication/replica/copies                  mints the new version on the local copy
-      10 causality/siblings                          `put_version`: the rules of versions
+       8 coordinator/put                             one put, up to the last acknowledgement
+       9 replication/replica/local_replica           mints the new version on the local copy
+      10 causality/dvvset                            `put_version`: the rules of versions
       11 storage/engine                              takes the record; nothing is durable yet
     it is sent to the other replicas
-      12 requests/puts/sending                       to whom, and who is only left a hint
+      12 coordinator/fanout                          to whom, and who is only left a hint
       13 ports/outbox                                a `ReplicaPut` for each, until all is durable
       14 storage/commit_log                          COMMIT: the whole turn is one transaction
     each replica has a turn of its own
       15 replication/replica/service                 `on_replica_put` merges, and acknowledges
     the acknowledgements come in
-      16 requests/in_flight                          finds the request of each of them
-      17 requests/quorum                             counts them, up to W
-      18 requests/puts/put_answers                   the answer, in words if it is a failure
+      16 coordinator/in_flight                       finds the request of each of them
+      17 coordinator/quorum                          counts them, up to W
+      18 coordinator/put_responses                   the answer, in words if it is a failure
 
 **An owner that is away**: in sloppy mode, the default, the next node clockwise that is no owner
 stands in for it. It stores the copy, and notes in the record for whom it is: a hint. When the owner
 answers a probe again, `replication/handoff/hinted_handoff` sends it the copy, and its
 acknowledgement removes the hint. With no hint left, and W owners that hold it, the stand-in drops
-its copy (`replication/handoff/stray_copies`). If nobody can stand in, as among three nodes, or if
+its copy (`replication/handoff/cleanup`). If nobody can stand in, as among three nodes, or if
 an owner does not acknowledge, the coordinator leaves the hint in its own copy. Unlike a stand-in's,
 that hint may expire. Then a comparison or a read repair brings the copy.
 
 **A lost or restored disk**: a node starts with an empty disk, or with an old copy of its directory.
 
-       1 storage/disk/disk_mark                      is this the disk that stopped here?
+       1 storage/disk/commit_marker                  is this the disk that stopped here?
        2 membership/identity                         if not, or if it is empty: a new uuid and actor
-       3 membership/agreement/agreement              asks who owns what; waits if that ever changed
-       4 replication/filling/disk_screening          an old copy: drop keys that others have reaped
-       5 replication/filling/filling                 a partition counts in no read until step 9
-       6 replication/anti_entropy/schedule           compares with one owner after the other
-       7 replication/anti_entropy/comparison         goes down the Merkle tree, to keys that differ
-       8 replication/anti_entropy/answers            the owner's half: both merge what they lacked
-       9 replication/filling/filling                 compared with enough owners, it is whole again
+       3 consensus/coordinator                       asks who owns what; waits if that ever changed
+       4 replication/bootstrap/stale_disk_scrub      an old copy: drop keys that others have reaped
+       5 replication/bootstrap/rebuild               a partition counts in no read until step 9
+       6 replication/anti_entropy/scheduler          compares with one owner after the other
+       7 replication/anti_entropy/exchange           goes down the Merkle tree, to keys that differ
+       8 replication/anti_entropy/responder          the owner's half: both merge what they lacked
+       9 replication/bootstrap/rebuild               compared with enough owners, it is whole again
 
 Until step 4 ends, the node serves no data and answers no probe (`core/admission`): others leave
 hints for it. From then on writes reach it. Its partitions are **filling**, and count in no read,
 until they are **whole**; by default that takes both other owners (`Filling.is_enough`). A snapshot
 of the file system can pass step 1. Then kvctl's count of starts, or a peer's gossip, gives it away.
-If only a table is damaged, `replication/filling/quarantine` gives up its partitions; 5 to 9 follow.
+If only a table is damaged, `replication/bootstrap/quarantine` gives up its partitions; 5 to 9
+follow.
 
 **Words**, seen from one key: its **owners** (or primaries) are the N nodes in the **row** of its
 partition; there are two rows while owners change. Each owner has a **slot** to fill. While it is

@@ -10,7 +10,7 @@ def main() -> int:
     """Run the node that the command line names; returns the exit code."""
     # Modules stay. Looking for garbage among them would take a fifth of the time to import them.
     gc.disable()
-    from kvctl_node.node_process import main as run
+    from kvctl_node.server import main as run
 
     gc.freeze()
     gc.enable()

@@ -8,7 +8,7 @@ from typing import Any
 
 from kvctl.client import GetResult, PutResult
 from kvctl_node.causality.causal_context import CausalContext
-from kvctl_node.causality.siblings import (
+from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     StoredObject,
     encode_context,

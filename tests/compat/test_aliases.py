@@ -36,7 +36,7 @@ def test_unknown_modules_and_names_are_still_errors():
 @pytest.mark.parametrize(
     "statement",
     [
-        "from kvctl_node.ownership.ring import claim",
+        "from kvctl_node.ring import claim",
         "from kvctl.cluster.doctor import examine",
         "import kvctl.schemas.cluster; kvctl.schemas.cluster.DownDocument",
     ],

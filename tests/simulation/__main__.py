@@ -9,8 +9,8 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from tests.simulation.centers import in_centers
-from tests.simulation.in_lab.opening import open_failure
+from tests.simulation.data_centers import in_centers
+from tests.simulation.lab_export.export import open_failure
 from tests.simulation.seeds import RunSummary, Tamper, explain, run_seed
 
 

@@ -19,7 +19,6 @@ import sys
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from kvctl_node.causality.trace_clock import TraceClock
 from kvctl_node.config import TimingConfig
 from kvctl_node.membership.digest import decode_digest
 from kvctl_node.membership.failure_detector import window_ms
@@ -27,6 +26,7 @@ from kvctl_node.membership.gossip import Gossip
 from kvctl_node.membership.gossip_targets import ProbeOrder
 from kvctl_node.membership.member import Member, StateKey, member_id
 from kvctl_node.protocol.codec import encode_frame
+from kvctl_node.protocol.event_clock import TraceClock
 from kvctl_node.protocol.peer_messages import GossipDigest, PeerFrame, PeerMessage, Ping, PingAck
 
 SIZES = (10, 100, 256)

@@ -9,7 +9,7 @@ from pprint import pformat
 
 from tests.simulation.options import Fault, Options, draw_options
 from tests.simulation.simulation import Simulation
-from tests.simulation.world.noted_hosts import Deed
+from tests.simulation.world.recording_hosts import Deed
 from tests.simulation.world.violation import Violation
 
 

@@ -19,7 +19,7 @@ from tests.simulation.options import Options
 from tests.simulation.world.clients import LATENCY_S, Client
 from tests.simulation.world.epilogue import ASK_TIMEOUT_S, Epilogue
 from tests.simulation.world.nemesis import Nemesis
-from tests.simulation.world.noted_hosts import NotedHosts
+from tests.simulation.world.recording_hosts import NotedHosts
 from tests.simulation.world.violation import Violation, as_violation
 
 SAFETY_S_MAX = 20.0

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl_node.causality.causal_context import Dot
-from kvctl_node.causality.recent_requests import Applied, RecentRequests
+from kvctl_node.causality.idempotency import Applied, RecentRequests
 from tests.simulation.seeds import run_seed
 from tests.simulation.world import disk_oracle
 from tests.simulation.world.evictions import evicted_by_cap, is_retry_of_evicted

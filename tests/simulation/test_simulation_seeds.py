@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.simulation.centers import in_centers
+from tests.simulation.data_centers import in_centers
 from tests.simulation.gossip_scaling import measure
 from tests.simulation.options import Fault, draw_options
 from tests.simulation.pinned_seeds import PINNED_IN_CENTERS, PINNED_SEEDS

@@ -26,7 +26,7 @@ PURE_MODULES = (
 )
 """The only libraries that the protocol core may use: none reads a clock or performs I/O."""
 IO_BUILTINS = {"open", "print", "input", "__import__"}
-FILE_LOADERS = ("kvctl_node.config.config_file", "kvctl_node.config.node_directory")
+FILE_LOADERS = ("kvctl_node.config.loader", "kvctl_node.config.node_layout")
 """Modules that read files for the server and the CLI. They are not part of the core."""
 
 PURE_FOR_KVCTL = (
@@ -36,18 +36,19 @@ PURE_FOR_KVCTL = (
     "kvctl_node.config",
     "kvctl_node.errors",
     "kvctl_node.is_later",
-    "kvctl_node.ownership",
+    "kvctl_node.ring",
+    "kvctl_node.topology",
     "kvctl_node.ports",
     "kvctl_node.protocol",
 )
 """What kvctl may use of the node; beside it only what `OUTSIDE_FOR_KVCTL` names."""
 OUTSIDE_FOR_KVCTL = (
-    "kvctl_node.runtime.security",  # makes and loads keys
-    "kvctl_node.runtime.garbage_schedule",  # collects garbage between turns, in any process
-    "kvctl_node.runtime.open_files",  # knows how many open files a node needs
-    "kvctl_node.runtime.sockets.socket_poll",  # waits for ZeroMQ sockets, in any process
-    "kvctl_node.storage.formats",  # bring the disks of stopped nodes to the present data format
-    "kvctl_node.storage.past_identity",  # reads what a stopped node's disk says of its past
+    "kvctl_node.runtime.curve_keys",  # makes and loads keys
+    "kvctl_node.runtime.python_gc",  # collects garbage between turns, in any process
+    "kvctl_node.runtime.fd_limits",  # knows how many open files a node needs
+    "kvctl_node.runtime.transport.poller",  # waits for ZeroMQ sockets, in any process
+    "kvctl_node.storage.migrations",  # bring the disks of stopped nodes to the present data format
+    "kvctl_node.storage.offline_identity",  # reads what a stopped node's disk says of its past
 )
 OFFERED_LATE = {
     "kvctl.cluster.manager": {
@@ -58,15 +59,17 @@ OFFERED_LATE = {
 """The one way upward: a check acts through `Cluster`, and `Cluster.check` offers it."""
 NODE_ROOMS = (
     "__main__",
-    "node_process",
+    "server",
     "runtime",
     "core",
-    "requests",
+    "coordinator",
     "storage",
     "replication",
+    "consensus",
     "membership",
     "ports",
-    "ownership",
+    "topology",
+    "ring",
     "protocol",
     "causality",
     "config",
@@ -186,7 +189,7 @@ def core_sources() -> list[Path]:
     return [
         path
         for path in sources("kvctl_node")
-        if module_parts(path)[1] not in (*outside, "node_process", "__main__")
+        if module_parts(path)[1] not in (*outside, "server", "__main__")
         and module_name(path) not in FILE_LOADERS
     ]
 
@@ -290,7 +293,7 @@ def test_the_checkers_know_neither_clusters_nor_clients() -> None:
     reading = (
         "kvctl.text.json_stream",
         "kvctl.text.problem_summary",
-        "kvctl_node.config.documents",
+        "kvctl_node.config.parsing",
     )
     allowed = ("kvctl.check", "kvctl.errors", "kvctl_node.errors", *reading)
     assert imports_into(sources("kvctl/check"), "kvctl", "kvctl_node", but=allowed) == []
@@ -307,11 +310,11 @@ def test_the_model_of_the_dashboard_knows_no_screen_and_reads_no_clock() -> None
 
 
 def test_what_kvctl_uses_for_keys_stays_small() -> None:
-    """`kvctl_node.runtime.security` must not drag the rest of the runtime into kvctl."""
-    imported = imports_of(ROOT / "node/kvctl_node/runtime/security.py")
+    """`kvctl_node.runtime.curve_keys` must not drag the rest of the runtime into kvctl."""
+    imported = imports_of(ROOT / "node/kvctl_node/runtime/curve_keys.py")
     assert {module for module in imported if is_within(module, "kvctl_node")} == {
         "kvctl_node.config.NAME_PATTERN",
-        "kvctl_node.config.documents.UNREADABLE",
+        "kvctl_node.config.parsing.UNREADABLE",
         "kvctl_node.errors.ConfigError",
     }
 

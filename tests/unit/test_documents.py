@@ -16,13 +16,13 @@ from kvctl.cluster.state.lock import read_holder
 from kvctl.demos.scenario import Scenario, load_scenario
 from kvctl.transfer.jsonl import parse_record
 from kvctl_node.causality.context_token import decode_token, encode_token
-from kvctl_node.causality.recent_requests import decode_recent
-from kvctl_node.causality.siblings import EMPTY_CONTEXT, decode_context, decode_object
-from kvctl_node.causality.siblings import encode_context as encode_causal_context
-from kvctl_node.causality.trace_clock import decode_trace_clock
+from kvctl_node.causality.dvvset import EMPTY_CONTEXT, decode_context, decode_object
+from kvctl_node.causality.dvvset import encode_context as encode_causal_context
+from kvctl_node.causality.idempotency import decode_recent
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
-from kvctl_node.config.config_file import load_config
-from kvctl_node.config.documents import (
+from kvctl_node.config.loader import load_config
+from kvctl_node.config.node_layout import EXIT_FILE, read_exit_record
+from kvctl_node.config.parsing import (
     UNREADABLE,
     ForeignEncodingError,
     foreign_encoding,
@@ -31,12 +31,12 @@ from kvctl_node.config.documents import (
     plain_text,
     why_unreadable,
 )
-from kvctl_node.config.node_directory import EXIT_FILE, read_exit_record
-from kvctl_node.config.unknown_names import hint_for_name, plain_reason
+from kvctl_node.config.suggestions import hint_for_name, plain_reason
 from kvctl_node.errors import StoreError
+from kvctl_node.protocol.event_clock import decode_trace_clock
 from kvctl_node.protocol.events import read_event
 from kvctl_node.protocol.link_fault import decode_faults
-from kvctl_node.runtime.security import load_public_key
+from kvctl_node.runtime.curve_keys import load_public_key
 
 DEEP = b"[" * 1_000_000 + b"]" * 1_000_000
 HEAD = b'{"format":"kvctl-recording","version":1,"cluster":"demo","began_ms":1}\n'

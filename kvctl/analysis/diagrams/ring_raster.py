@@ -26,7 +26,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from kvctl.text.node_names import natural_order
-from kvctl_node.ownership.ring.partition_map import PartitionMap
+from kvctl_node.ring.partition_map import PartitionMap
 
 THICKNESS = 0.34
 """Thickness of the ring, as a fraction of its radius."""

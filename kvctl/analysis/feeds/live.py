@@ -38,9 +38,8 @@ from kvctl.client.sockets import NodeSockets, Socket
 from kvctl.cluster.monitoring.logs import NodeFiles
 from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl_node.config import ClusterConfig, NodeSpec
-from kvctl_node.config.node_directory import EVENT_FILE
+from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.errors import ProtocolError, StoreError
-from kvctl_node.ownership.topology.founding import founding_map
 from kvctl_node.protocol.admin_messages import (
     CHANGES,
     FAULTS,
@@ -60,7 +59,8 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.protocol.codec import decode_each_reply, encode_frame
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
-from kvctl_node.runtime.open_files import allow_open_files, client_files
+from kvctl_node.runtime.fd_limits import allow_open_files, client_files
+from kvctl_node.topology.initial import founding_map
 
 LOOK_INTERVAL_S = 1.0
 """Time between checks for new or removed nodes."""

@@ -20,7 +20,7 @@ from kvctl.analysis.model.observation import ClusterSeen, NodeAnswered, NodeSile
 from kvctl.analysis.model.reducer import reduce
 from kvctl.analysis.model.state import ClusterView
 from kvctl.errors import NewerFormatError
-from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
+from kvctl_node.config.parsing import UNREADABLE, plain_text, why_unreadable
 from kvctl_node.errors import ProtocolError
 
 

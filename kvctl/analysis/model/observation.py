@@ -74,7 +74,7 @@ class NodeAnswered(msgspec.Struct, frozen=True, tag="answer"):
     """The faults that concern this node."""
     operations: tuple[OperationRow, ...] = ()
     """Operations that it coordinated since the last answer, oldest first. If there are many, this
-    is a sample (`kvctl_node.requests.traces.operations`)."""
+    is a sample (`kvctl_node.coordinator.recent_operations`)."""
     answered: int = 0
     """Operations that it has answered since its start, while it was watched."""
     changes: ChangesAnswer | None = None

@@ -38,10 +38,10 @@ from kvctl.analysis.model.state import (
     Rates,
 )
 from kvctl_node.config import QuorumConfig
-from kvctl_node.ownership.ring.ownership import shares_of
-from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
+from kvctl_node.ring.ownership import shares_of
+from kvctl_node.ring.partition_map import PartitionMap
 
 SERVED = frozenset(("ok", "degraded", "not found", "conflict"))
 """Outcomes of operations that did not fail."""

@@ -25,11 +25,11 @@ from kvctl.analysis.model.observation import (
     ProcessWord,
 )
 from kvctl_node.config import QuorumConfig
-from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow, HintQueueRow
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault, united
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
+from kvctl_node.ring.partition_map import PartitionMap
 
 HISTORY_MAX = 32
 """Maximum number of samples for a sparkline."""

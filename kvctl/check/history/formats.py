@@ -16,7 +16,7 @@ from kvctl.check.history.edn import EdnError, read_edn_entries
 from kvctl.check.history.operation import HistoryLine
 from kvctl.check.history.validation import HistoryError, Problem
 from kvctl.text.json_stream import json_texts
-from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
+from kvctl_node.config.parsing import UNREADABLE, plain_text, why_unreadable
 
 Entry = tuple[int, Any]
 """The line on which an entry starts, and its content: plain data or a complete `HistoryLine`."""

@@ -28,7 +28,7 @@ from kvctl.schemas.cluster import UpDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import counted
-from kvctl_node.config.config_file import load_config
+from kvctl_node.config.loader import load_config
 
 
 class Wish(Struct, frozen=True):

@@ -32,10 +32,10 @@ from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.escaping import printable
 from kvctl.text.plural import counted
 from kvctl_node.config import ClusterConfig, QuorumConfig
-from kvctl_node.config.config_file import load_config
 from kvctl_node.config.data_centers import majority
-from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
-from kvctl_node.config.unknown_names import did_you_mean
+from kvctl_node.config.loader import load_config
+from kvctl_node.config.parsing import UNREADABLE, plain_text, why_unreadable
+from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError, StoreError
 
 _FEW = 8

@@ -17,7 +17,7 @@ from kvctl.terminal.output import Table, drawing
 from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.codec import PROTOCOL_VERSION
-from kvctl_node.storage.formats import FORMAT_VERSION
+from kvctl_node.storage.migrations import FORMAT_VERSION
 
 # ------------------------------------------------------------------ version
 # `kvctl version`: what runs here, for scripts and reports.

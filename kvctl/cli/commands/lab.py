@@ -31,7 +31,7 @@ from kvctl.terminal.output import Columns, Output, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.tty import check_terminal
 from kvctl.text.plural import counted
-from kvctl_node.config.documents import UNREADABLE, plain_text, why_unreadable
+from kvctl_node.config.parsing import UNREADABLE, plain_text, why_unreadable
 from kvctl_node.errors import InvalidRequestError
 
 STDIN = "-"

@@ -31,8 +31,8 @@ from kvctl.cluster.monitoring.logs import STAMP_LENGTH, NodeFiles, stamped
 from kvctl.errors import ClusterNotFoundError
 from kvctl.terminal.output import DIAGRAMS, OutputFormat, one_line
 from kvctl.terminal.streams import pause_while_read
-from kvctl_node.config.node_directory import EVENT_FILE, LOG_FILE
-from kvctl_node.config.unknown_names import did_you_mean
+from kvctl_node.config.node_layout import EVENT_FILE, LOG_FILE
+from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError
 from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent, read_event
 

@@ -17,7 +17,7 @@ from kvctl.errors import PortTakenError
 from kvctl.metrics.exposition import CLUSTER_METRICS, COUNTER, NODE_METRICS, TextFormat, exposition
 from kvctl.metrics.server import CONNECTIONS_MAX, ScrapeServer, parse_address
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.runtime.open_files import allow_connections, client_files
+from kvctl_node.runtime.fd_limits import allow_connections, client_files
 
 METRICS_TIMEOUT_S = 1.0
 _FILES = Path(__file__).parents[2] / "metrics"

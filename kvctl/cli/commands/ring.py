@@ -20,9 +20,9 @@ from kvctl.schemas.cluster import PlaceDocument, SlotDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table, one_line
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import UnavailableError
-from kvctl_node.ownership.ring.partition_map import PartitionMap
-from kvctl_node.ownership.topology.founding import founding_map
 from kvctl_node.protocol.admin_messages import GOSSIP, NoArguments
+from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.topology.initial import founding_map
 
 
 @command("ring")

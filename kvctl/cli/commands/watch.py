@@ -35,7 +35,7 @@ from kvctl.paths import ClusterDirectory
 from kvctl.terminal.output import Output, one_line
 from kvctl.terminal.streams import pause_while_read
 from kvctl.text.plural import counted
-from kvctl_node.config.node_directory import EVENT_FILE
+from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.events import NodeEvent, read_event
 

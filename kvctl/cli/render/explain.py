@@ -15,9 +15,9 @@ from kvctl.text.command_hints import kvctl_command
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import counted
 from kvctl_node.config import QuorumConfig
-from kvctl_node.ownership.ring.key_hash import hash_of
-from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.protocol.admin_messages import ComparisonRow
+from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.ring.partitioner import hash_of
 
 EXPLAINED_MAX = 3
 """Keys with siblings that are spoken of one by one."""

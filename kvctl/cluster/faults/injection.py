@@ -33,7 +33,7 @@ from kvctl.cluster.state.registry import ClusterRun, Registry
 from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory, make_private_directory, write_private_file
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.node_directory import FAULTS_FILE, NODES_FOLDER
+from kvctl_node.config.node_layout import FAULTS_FILE, NODES_FOLDER
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.admin_messages import (
     FAULT_LIFT,

@@ -43,9 +43,9 @@ from kvctl.cluster.state.locked_state import HeldState
 from kvctl.cluster.state.registry import RUNNING, STOPPED
 from kvctl.errors import ContradictionError, HomeError, KvctlError, NodeStartError
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.node_directory import KEPT_BY_WIPE
-from kvctl_node.runtime.open_files import check_hard_limit, node_files
-from kvctl_node.storage.past_identity import read_past_identity
+from kvctl_node.config.node_layout import KEPT_BY_WIPE
+from kvctl_node.runtime.fd_limits import check_hard_limit, node_files
+from kvctl_node.storage.offline_identity import read_past_identity
 
 LOST_EPOCHS = 1 << 20
 """Added to the last known actor epoch when a disk to be wiped cannot be read: more epochs than a

@@ -1,7 +1,7 @@
 """Data of an earlier version of kvctl: brought to the present format before its nodes start.
 
 Each way to start a node leads here. The steps themselves, and why they may be interrupted at any
-moment, are those of `kvctl_node.storage.formats`.
+moment, are those of `kvctl_node.storage.migrations`.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from kvctl.paths import ClusterDirectory, MadeAt
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StorageError
-from kvctl_node.storage.formats import FORMAT_VERSION, from_4
-from kvctl_node.storage.formats.conversion import bring_up_to_date, data_bytes, format_of, is_older
+from kvctl_node.storage.migrations import FORMAT_VERSION, v4
+from kvctl_node.storage.migrations.runner import bring_up_to_date, data_bytes, format_of, is_older
 
 SILENT_S = 2.0
 """Who waits longer is told how far it is, and again whenever so much time has passed."""
@@ -136,12 +136,12 @@ def with_place(directory: ClusterDirectory, config: ClusterConfig) -> ClusterCon
     and `ClusterUnreachableError` if the nodes still run.
     """
     homes = [directory.node(name) for name in config.names]
-    first = [home for home in homes if format_of(home) == from_4.FROM]
+    first = [home for home in homes if format_of(home) == v4.FROM]
     if config.made_at or not first:
         return config
     running = [node for node in find_nodes() if node.directory == directory.path]
     refuse_strangers({node.name: node.identity for node in running})
-    marks = [from_4.disk_mark(home) for home in first]
+    marks = [v4.disk_mark(home) for home in first]
     place = directory.place()
     if all(noted != found and noted < place.changed_ns for noted, found in marks):
         place = MadeAt(0, 0, _UNKNOWN)  # the ports may still be those of the first one

@@ -1,6 +1,6 @@
 """Members come, go, and get other shares while the cluster runs.
 
-The nodes plan a change and carry it out (`kvctl_node.membership.agreement`); kvctl asks one of
+The nodes plan a change and carry it out (`kvctl_node.consensus`); kvctl asks one of
 them. kvctl itself manages the processes, the directories and `cluster.json`, which lists every
 server from before it joins until after it has left.
 

@@ -17,9 +17,9 @@ from kvctl.errors import ClusterUnreachableError
 from kvctl.text.plural import counted
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Level, majority
-from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
 from kvctl_node.protocol.client_messages import ClientDescribe, Description
+from kvctl_node.ring.partition_map import PartitionMap
 
 
 class Cost(NamedTuple):

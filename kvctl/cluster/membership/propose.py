@@ -49,7 +49,7 @@ from kvctl_node.protocol.admin_messages import (
     LostRequest,
     PlanAnswer,
 )
-from kvctl_node.runtime.security import create_keys
+from kvctl_node.runtime.curve_keys import create_keys
 
 IN_DOUBT = (WaitTimeoutError, ClusterUnreachableError, KeyboardInterrupt)
 """What ends a command while the nodes may yet decide what it has asked for."""

@@ -19,8 +19,8 @@ from kvctl.cluster.state.lock import Caller
 from kvctl.cluster.state.locked_state import hold
 from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import UnavailableError
-from kvctl_node.ownership.topology.cluster_map import can_decide
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
+from kvctl_node.topology.cluster_map import can_decide
 
 _ADMISSION_S = 10.0
 _ASK_PAUSE_S = 0.05

@@ -29,7 +29,7 @@ from kvctl_node.protocol.client_messages import (
     StatusDone,
 )
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.open_files import allow_open_files, client_files
+from kvctl_node.runtime.fd_limits import allow_open_files, client_files
 
 _LOOK_S = 0.05
 """How soon a node that does not listen yet is asked again."""

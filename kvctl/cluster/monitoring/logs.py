@@ -14,7 +14,7 @@ from operator import attrgetter
 from kvctl.cluster.monitoring.log_tail import RotatedLines, lines_in
 from kvctl.cluster.node_selectors import chosen_nodes
 from kvctl.paths import ClusterDirectory
-from kvctl_node.config.node_directory import EVENT_FILE
+from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.protocol.events import NodeEvent, read_event
 
 STAMP_LENGTH = len("2026-01-01T00:00:00.000Z")

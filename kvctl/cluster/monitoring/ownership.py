@@ -8,10 +8,10 @@ from msgspec import UNSET
 
 from kvctl.schemas.cluster import OwnerDocument, PlaceDocument, RingDocument, SlotDocument
 from kvctl_node.config import ClusterConfig
-from kvctl_node.ownership.ring.ownership import ownership
-from kvctl_node.ownership.ring.partition_map import PartitionMap
-from kvctl_node.ownership.ring.preference_list import walk
-from kvctl_node.ownership.topology.founding import servers_of
+from kvctl_node.ring.ownership import ownership
+from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.ring.preference_list import walk
+from kvctl_node.topology.initial import servers_of
 
 
 def ring_document(config: ClusterConfig, ring: PartitionMap) -> RingDocument:

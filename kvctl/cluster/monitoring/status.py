@@ -36,15 +36,15 @@ from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.registry import RUNNING, ClusterRun
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec
-from kvctl_node.ownership.ring.ownership import shares_of
-from kvctl_node.ownership.topology.founding import founding_map
 from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.ring.ownership import shares_of
+from kvctl_node.topology.initial import founding_map
 
 _TROUBLES = {
     "corrupt": "some records are corrupt and cannot be served",
     "rebuilding": "some ranges are being rebuilt from peers and do not count toward read quorums",
 }
-"""What a node that serves may say is wrong with it (`kvctl_node.core.operators.status`)."""
+"""What a node that serves may say is wrong with it (`kvctl_node.core.admin.status`)."""
 _NO_WRITES = "rejecting writes because its disk is full or it cannot flush"
 
 

@@ -17,7 +17,7 @@ from kvctl.cluster.processes.spawn import last_words
 from kvctl.errors import NodeStartError, PortTakenError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.node_directory import EXIT_PORT_TAKEN
+from kvctl_node.config.node_layout import EXIT_PORT_TAKEN
 from kvctl_node.protocol.status import NodeSnapshot
 
 _ASK_S = 0.25

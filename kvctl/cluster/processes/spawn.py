@@ -28,7 +28,7 @@ from kvctl.cluster.processes.version_skew import THIS
 from kvctl.cluster.state.registry import NodeRun
 from kvctl.errors import NodeStartError
 from kvctl.paths import ClusterDirectory, make_private_directory
-from kvctl_node.config.node_directory import EXIT_FILE, EXIT_ROOM_FILE, ExitRecord, read_exit_record
+from kvctl_node.config.node_layout import EXIT_FILE, EXIT_ROOM_FILE, ExitRecord, read_exit_record
 
 _LAST_WORDS_CHARS = 400
 _HINT = "hint: "

@@ -8,7 +8,7 @@ import msgspec
 
 from kvctl.paths import ClusterDirectory, write_private_file
 from kvctl_node.config import AutoscaleConfig
-from kvctl_node.config.documents import UNREADABLE
+from kvctl_node.config.parsing import UNREADABLE
 
 STATE_FILE: Final = "autoscale.json"
 

@@ -21,7 +21,7 @@ from kvctl.errors import AlreadyRunningError, HomeError, PortTakenError
 from kvctl.paths import ClusterDirectory, MadeAt, cluster_directories, make_private_directory
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
-from kvctl_node.runtime.security import CLIENT_KEY_NAME, create_keys, key_path
+from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
 
 # ------------------------------------------------------------------ copied cluster
 # Copied clusters: how a copied directory is recognised, and made a cluster of its own.

@@ -25,7 +25,7 @@ import msgspec
 
 from kvctl.errors import ClusterNotFoundError, HomeError, LockedError
 from kvctl.text.escaping import command as quoted_command
-from kvctl_node.config.documents import UNREADABLE
+from kvctl_node.config.parsing import UNREADABLE
 
 _POLL_S = 0.02
 _COMMAND_CHARS_MAX = 200

@@ -38,7 +38,7 @@ from kvctl.cluster.state.lock import lock_file
 from kvctl.errors import HomeError
 from kvctl.paths import make_private_directory
 from kvctl_node import VERSION
-from kvctl_node.config.documents import UNREADABLE
+from kvctl_node.config.parsing import UNREADABLE
 
 REGISTRY_NAME = "registry.sqlite"
 _TABLE = "run_state"

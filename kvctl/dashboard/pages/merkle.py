@@ -31,9 +31,9 @@ from kvctl.dashboard.widgets.key_names import Key
 from kvctl.dashboard.widgets.node_rows import age_text, bytes_text, count_text
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane
-from kvctl_node.ownership.ring.partition_map import PartitionMap
 from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.ring.partition_map import PartitionMap
 
 PAIR_COLUMNS = (
     Column("PAIR", 9),

@@ -22,7 +22,7 @@ from kvctl.check.verdict import Finding, Violation
 from kvctl.lab.assertions.history import ClientLog, LoggedReply, LoggedRequest
 from kvctl.lab.steps.message_labels import NOTHING, text_of
 from kvctl_node.causality.causal_context import CausalContext
-from kvctl_node.causality.siblings import decode_context, decode_object
+from kvctl_node.causality.dvvset import decode_context, decode_object
 from kvctl_node.protocol.client_messages import (
     ClientGet,
     ClientPut,

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from kvctl_node.causality.causal_context import Dot
-from kvctl_node.causality.siblings import decode_object
+from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, Failed
 

@@ -15,9 +15,9 @@ from kvctl.lab.assertions.checkers import describe, judge
 from kvctl.lab.steps.message_labels import HINTS, MERKLE, REQUESTS, copy_text, listed
 from kvctl.lab.steps.traced_cluster import WatchedCluster
 from kvctl.text.plural import counted
-from kvctl_node.causality.siblings import decode_object
-from kvctl_node.ownership.ring.key_hash import partition_of
+from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.protocol.client_messages import ClientPut
+from kvctl_node.ring.partitioner import partition_of
 
 
 class Measured(NamedTuple):

@@ -34,7 +34,7 @@ from kvctl.sim.cluster import done
 from kvctl.text.command_hints import wants_json
 from kvctl.text.node_names import split_list
 from kvctl_node.causality.context_token import token_to_text
-from kvctl_node.causality.siblings import is_deleted
+from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
     GOSSIP,

@@ -12,7 +12,7 @@ import msgspec
 from kvctl.errors import HomeError
 from kvctl.lab.puzzles.puzzle import Puzzle
 from kvctl.paths import home_directory, make_private_directory, write_private_file
-from kvctl_node.config.documents import UNREADABLE, why_unreadable
+from kvctl_node.config.parsing import UNREADABLE, why_unreadable
 
 FILE = "puzzles.json"
 

@@ -18,7 +18,7 @@ from kvctl.lab.steps import handlers
 from kvctl.lab.steps.args import StepError, Words, read_words
 from kvctl.lab.steps.settings import CLUSTER
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
-from kvctl_node.config.unknown_names import did_you_mean
+from kvctl_node.config.suggestions import did_you_mean
 
 
 class StepKind(NamedTuple):

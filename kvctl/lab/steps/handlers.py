@@ -30,7 +30,7 @@ from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.sim.hosts import DeathStep
 from kvctl.text.durations import format_duration, parse_duration
 from kvctl.text.plural import counted
-from kvctl_node.causality.siblings import is_deleted
+from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.config import QuorumConfig, QuorumMode
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, MERKLE, REPAIR
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutKind, RepairMode

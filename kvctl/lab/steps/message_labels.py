@@ -11,10 +11,10 @@ from typing import Any, Final, NamedTuple
 
 from kvctl.text.escaping import printable
 from kvctl.text.plural import counted
-from kvctl_node.causality.siblings import decode_object
+from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.membership.digest import decode_digest
 from kvctl_node.membership.member import StateKey, decode_accused, member_id
-from kvctl_node.protocol import map_messages as maps
+from kvctl_node.protocol import consensus_messages as maps
 from kvctl_node.protocol import peer_messages as peers
 from kvctl_node.protocol import repair_messages as repairs
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed, GetDone, PutDone

@@ -16,8 +16,8 @@ import msgspec
 
 from kvctl.lab.steps.in_flight import quoted
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.config_file import parse_config
 from kvctl_node.config.data_centers import majority, usual_replicas
+from kvctl_node.config.loader import parse_config
 from kvctl_node.errors import ConfigError
 
 CLUSTER = "cluster"

@@ -8,7 +8,7 @@ from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.schemas.lab import LabCopy, LabDocument, LabMessage, LabNode, LabStep
 from kvctl.sim.hosts import Host
 from kvctl_node.causality.causal_context import fold_version
-from kvctl_node.causality.siblings import decode_object
+from kvctl_node.causality.dvvset import decode_object
 
 
 def document_of(run: Run) -> LabDocument:

@@ -30,6 +30,7 @@ from kvctl.sim.hosts import WALL_START_MS, DeathStep
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import counted
 from kvctl_node.config import NodeSpec
+from kvctl_node.coordinator.base import RequestCoordinator
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CANCEL, CHANGE, CHANGES, LOST, NoArguments
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, PutDone, PutKind
@@ -42,7 +43,6 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaRefused,
     ReplicaSame,
 )
-from kvctl_node.requests.request import RequestCoordinator
 
 STEP_S = 0.002
 """How long a step takes."""

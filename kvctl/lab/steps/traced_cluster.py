@@ -30,11 +30,8 @@ from kvctl.sim.cluster import VirtualCluster
 from kvctl.sim.hosts import DeathStep, Host
 from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.causality.context_token import encode_token
-from kvctl_node.causality.siblings import decode_object, encode_context, is_deleted
+from kvctl_node.causality.dvvset import decode_object, encode_context, is_deleted
 from kvctl_node.config import ClusterConfig, QuorumConfig
-from kvctl_node.ownership.ring.key_hash import partition_of
-from kvctl_node.ownership.ring.partition_map import PartitionMap
-from kvctl_node.ownership.topology.founding import founding_map
 from kvctl_node.ports import Position, Record
 from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.admin_messages import PlanAnswer
@@ -50,6 +47,9 @@ from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, LinkFault
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
+from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.ring.partitioner import partition_of
+from kvctl_node.topology.initial import founding_map
 
 LATENCY_S = 0.0002
 """How long a message takes that passes by itself."""

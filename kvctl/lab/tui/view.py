@@ -30,6 +30,7 @@ from kvctl.lab.steps.message_labels import text_of
 from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.sim.hosts import WALL_START_MS
+from kvctl_node.coordinator.recent_operations import answered_by, outcome_of
 from kvctl_node.protocol.admin_messages import (
     CHANGES,
     FAULTS,
@@ -39,7 +40,6 @@ from kvctl_node.protocol.admin_messages import (
 )
 from kvctl_node.protocol.client_messages import ClientPut, Failed, GetDone, PutDone
 from kvctl_node.protocol.events import KEY_EVENTS
-from kvctl_node.requests.traces.operations import answered_by, outcome_of
 
 NAME = "lab"
 

@@ -16,7 +16,7 @@ import binascii
 import mmh3
 
 from kvctl_node.causality.causal_context import CausalContext
-from kvctl_node.causality.siblings import decode_context
+from kvctl_node.causality.dvvset import decode_context
 from kvctl_node.errors import ProtocolError, WrongContextError
 
 TOKEN_VERSION = 1

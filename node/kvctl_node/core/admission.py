@@ -11,11 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kvctl_node.consensus.coordinator import Agreement
 from kvctl_node.errors import FailureKind
-from kvctl_node.membership.agreement.agreement import Agreement
-from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, Failed
-from kvctl_node.protocol.map_messages import MapMessage
+from kvctl_node.protocol.consensus_messages import MapMessage
 from kvctl_node.protocol.peer_messages import (
     Forward,
     GossipDeltas,
@@ -36,6 +35,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaScan,
 )
 from kvctl_node.protocol.repair_messages import CoOwnerMessage, ScreenAnswer, ScreenQuestion
+from kvctl_node.topology.active import RingInForce
 
 ASKING = ReplicaPut | ReplicaPuts | ReplicaGet | ReplicaGets | ReplicaScan | Forward
 """Messages whose sender waits for an answer."""
@@ -52,7 +52,7 @@ WITHOUT_DATA = (
     PingAck | GossipDigest | GossipReply | GossipDeltas | ScreenQuestion | ScreenAnswer | MapMessage
 )
 """Messages that a node handles before it trusts its disk
-(`kvctl_node.replication.filling.disk_screening`). `Ping` is none of them: the node is to seem
+(`kvctl_node.replication.bootstrap.stale_disk_scrub`). `Ping` is none of them: the node is to seem
 down."""
 EARLY_FRAMES_MAX = 1024
 """Frames that wait for a map which their senders have already."""

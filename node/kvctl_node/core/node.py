@@ -18,6 +18,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kvctl_node.config import ClusterConfig
+from kvctl_node.core.admin.handlers import OperatorRequests
+from kvctl_node.core.admin.status import belief_row, snapshot_of
 from kvctl_node.core.admission import (
     ASKING,
     DATA_REQUESTS,
@@ -26,8 +28,6 @@ from kvctl_node.core.admission import (
     Fence,
     refusal,
 )
-from kvctl_node.core.operators.requests import OperatorRequests
-from kvctl_node.core.operators.status import belief_row, snapshot_of
 from kvctl_node.core.timers import Timers
 from kvctl_node.core.wiring import NodeParts, offer_commands
 from kvctl_node.errors import FailureKind, ProtocolError
@@ -45,7 +45,7 @@ from kvctl_node.protocol.client_messages import (
     ClientSetQuorum,
     ClientStatus,
 )
-from kvctl_node.protocol.map_messages import MapMessage
+from kvctl_node.protocol.consensus_messages import MapMessage
 from kvctl_node.protocol.peer_messages import (
     GossipDeltas,
     GossipDigest,

@@ -8,42 +8,42 @@ from __future__ import annotations
 
 import random
 
-from kvctl_node.causality.trace_clock import TraceClock
 from kvctl_node.config import ClusterConfig
-from kvctl_node.core.operators.change_requests import ChangeRequests
-from kvctl_node.core.operators.status import belief_row
-from kvctl_node.membership.agreement.agreement import Agreement
-from kvctl_node.membership.agreement.map_chain import MapChain
+from kvctl_node.consensus.coordinator import Agreement
+from kvctl_node.consensus.topology_log import MapChain
+from kvctl_node.coordinator.base import CoordinatingNode
+from kvctl_node.coordinator.dc_replica_plan import CenterSlotChooser
+from kvctl_node.coordinator.in_flight import RequestsInFlight
+from kvctl_node.coordinator.replica_plan import SlotChooser
+from kvctl_node.coordinator.routing import Routing
+from kvctl_node.coordinator.tracer import Observer
+from kvctl_node.coordinator.validation import RequestChecks
+from kvctl_node.core.admin.status import belief_row
+from kvctl_node.core.admin.topology import ChangeRequests
 from kvctl_node.membership.identity import NodeIdentity
-from kvctl_node.membership.membership import Membership
 from kvctl_node.membership.peer_liveness import PeerLiveness
-from kvctl_node.ownership.topology.addresses import Addresses
-from kvctl_node.ownership.topology.founding import founding_map
-from kvctl_node.ownership.topology.in_force import QuorumDefaults, RingInForce
+from kvctl_node.membership.service import Membership
 from kvctl_node.ports import StorageEngine
 from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import GOSSIP, OPERATIONS
+from kvctl_node.protocol.event_clock import TraceClock
 from kvctl_node.protocol.trace_messages import TRACE
-from kvctl_node.replication.anti_entropy.commands import AntiEntropyCommands
-from kvctl_node.replication.anti_entropy.schedule import AntiEntropy
-from kvctl_node.replication.filling.disk_screening import DiskScreening
-from kvctl_node.replication.filling.filling import Filling
-from kvctl_node.replication.filling.quarantine import Quarantine
+from kvctl_node.replication.anti_entropy.admin import AntiEntropyCommands
+from kvctl_node.replication.anti_entropy.scheduler import AntiEntropy
+from kvctl_node.replication.bootstrap.progress import OwnProgress
+from kvctl_node.replication.bootstrap.quarantine import Quarantine
+from kvctl_node.replication.bootstrap.rebuild import Filling
+from kvctl_node.replication.bootstrap.stale_disk_scrub import DiskScreening
+from kvctl_node.replication.handoff.cleanup import StrayCopies
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.handoff.stray_copies import StrayCopies
-from kvctl_node.replication.own_progress import OwnProgress
-from kvctl_node.replication.replica.copies import Replica
+from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.service import ReplicaService
-from kvctl_node.replication.replica.tombstone_reaping import TombstoneReaping
-from kvctl_node.requests.center_slots import CenterSlotChooser
-from kvctl_node.requests.checks import RequestChecks
-from kvctl_node.requests.in_flight import RequestsInFlight
-from kvctl_node.requests.request import CoordinatingNode
-from kvctl_node.requests.routing import Routing
-from kvctl_node.requests.slots import SlotChooser
-from kvctl_node.requests.traces.observer import Observer
+from kvctl_node.replication.tombstone_gc import TombstoneReaping
+from kvctl_node.topology.active import QuorumDefaults, RingInForce
+from kvctl_node.topology.addresses import Addresses
+from kvctl_node.topology.initial import founding_map
 
 
 class RequestParts:

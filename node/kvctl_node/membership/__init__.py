@@ -22,7 +22,7 @@ A killed process closes its connections and is not routed to from that moment; i
 row `suspect_after_ms` later (4 s, plus at most a quarter of a round). `kvctl help performance`
 has the cost of gossip in larger clusters.
 
-Its bytes include the largest trace clock on every frame (`kvctl_node.causality.trace_clock`), 60
+Its bytes include the largest trace clock on every frame (`kvctl_node.protocol.event_clock`), 60
 among ten members and at most 130 among many: an eighth of the figure at 256, nearly half at ten.
 
 A cluster has at most 256 members, so a digest can list all of them.

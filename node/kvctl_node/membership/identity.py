@@ -17,13 +17,13 @@ was copied from (`former_clusters`): they are no older than each other, so nothi
 rebuilt.
 
 **How an old disk is known for one.** It differs from what stopped here (`disk_doubt`, told by
-`kvctl_node.storage.disk.disk_mark`), or kvctl's registry remembers a higher generation, or a peer
-does, or the machine booted without a clean stop, under `os` durability. The first finds every
+`kvctl_node.storage.disk.commit_marker`), or kvctl's registry remembers a higher generation, or a
+peer does, or the machine booted without a clean stop, under `os` durability. The first finds every
 backup that was copied back, even one of the present generation, and a commit log that lost its
-tail; only the others find a snapshot of the file system that was put back.
-The disk mark does so before the node says a word, and needs nobody's memory. So it does not matter
-that peers forget, when they restart, what they saw of others. Such a node takes a new actor epoch
-and rebuilds itself from its peers.
+tail; only the others find a snapshot of the file system that was put back. The disk mark does so
+before the node says a word, and needs nobody's memory. So it does not matter that peers forget,
+when they restart, what they saw of others. Such a node takes a new actor epoch and rebuilds itself
+from its peers.
 
 **Why a start after kill -9 begins no new epoch.** A new epoch would prevent repeated dots on a disk
 that was restored without any of these checks noticing. But the copies on that disk would still lack

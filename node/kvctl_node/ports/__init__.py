@@ -5,7 +5,7 @@
 * `admin_commands`: what operators ask of its parts.
 """
 
-from kvctl_node.ports.interfaces import (
+from kvctl_node.ports.storage import (
     Arrivals,
     Clock,
     Hint,

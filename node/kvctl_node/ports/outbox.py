@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import msgspec
 
-from kvctl_node.causality.trace_clock import TraceClock
 from kvctl_node.protocol.client_messages import ReplyMessage
+from kvctl_node.protocol.event_clock import TraceClock
 from kvctl_node.protocol.peer_messages import PeerMessage
 
 
@@ -28,7 +28,7 @@ class Event(msgspec.Struct, frozen=True, gc=False):
     kind: str
     fields: dict[str, Any]
     clock: dict[str, int] = {}
-    """{node: events that came before or are this one} (`kvctl_node.causality.trace_clock`)."""
+    """{node: events that came before or are this one} (`kvctl_node.protocol.event_clock`)."""
 
 
 KEYS_NAMED_MAX: Final = 16

@@ -27,7 +27,7 @@ class PutKind(IntEnum):
     """Nothing: whatever is there stays as siblings."""
     RESTORE = 3
     """What the given context covers. The value is what a backup had of the key, encoded, with its
-    versions and their clock: see `kvctl_node.causality.restored_object`."""
+    versions and their clock: see `kvctl_node.causality.restore`."""
 
 
 class RepairMode(IntEnum):

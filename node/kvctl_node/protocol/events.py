@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kvctl_node.config.documents import UNREADABLE
+from kvctl_node.config.parsing import UNREADABLE
 
 _encode = msgspec.json.Encoder().encode
 

@@ -27,7 +27,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from kvctl_node.config.documents import UNREADABLE, why_unreadable
+from kvctl_node.config.parsing import UNREADABLE, why_unreadable
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol import peer_messages as peer
 from kvctl_node.protocol import repair_messages as repair

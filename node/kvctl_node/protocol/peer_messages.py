@@ -27,7 +27,7 @@ from kvctl_node.protocol.client_messages import (
     GetDone,
     PutDone,
 )
-from kvctl_node.protocol.map_messages import MapMessage
+from kvctl_node.protocol.consensus_messages import MapMessage
 from kvctl_node.protocol.repair_messages import RepairMessage
 
 # ---------------------------------------------------------------- node ↔ node
@@ -301,4 +301,4 @@ class PeerFrame(msgspec.Struct, array_like=True, frozen=True, gc=False):
     ring_epoch: int
     messages: Annotated[list[PeerMessage], msgspec.Meta(max_length=MESSAGES_PER_FRAME_MAX)]
     clock: bytes = b""
-    """What the sender knew of everybody's events (`kvctl_node.causality.trace_clock`)."""
+    """What the sender knew of everybody's events (`kvctl_node.protocol.event_clock`)."""

@@ -2,8 +2,8 @@
 
 What such a node stores would be lost with its process. And what it writes by name (tables, logs,
 the end of SQLite's log) would land in the directory that is there now. A turn that stores something
-is not answered from the moment the files are deleted (`kvctl_node.storage.disk.disk_mark`); this is
-for a node that stores nothing, and for directories that were moved.
+is not answered from the moment the files are deleted (`kvctl_node.storage.disk.commit_marker`);
+this is for a node that stores nothing, and for directories that were moved.
 """
 
 from __future__ import annotations

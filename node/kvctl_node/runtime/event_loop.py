@@ -24,11 +24,11 @@ from kvctl_node.errors import StorageError
 from kvctl_node.membership.identity import mark_clean_stop
 from kvctl_node.ports import Clock, StorageEngine
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.garbage_schedule import GarbageSchedule
 from kvctl_node.runtime.logs.event_log import EventLog
 from kvctl_node.runtime.process_stats import resident_bytes
-from kvctl_node.runtime.sockets.zmq_transport import ZmqTransport
+from kvctl_node.runtime.python_gc import GarbageSchedule
 from kvctl_node.runtime.stop_signal import StopSignal
+from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
 
 WAIT_MAX_S = 60.0
 """A poll never waits longer, whatever the core says."""

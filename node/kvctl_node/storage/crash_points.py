@@ -1,7 +1,7 @@
 """Every place at which a crash leaves the disk in a state of its own.
 
 The engine calls its `on_step` hook with these names as it passes them. In a running node the hook
-does nothing unless a fault of the disk was injected (`kvctl_node.runtime.machine`).
+does nothing unless a fault of the disk was injected (`kvctl_node.runtime.faults.host_faults`).
 The crash tests install one that kills the process at the named step, then reopen the directory and
 demand every committed record. A step is called through `CrashPoint`, so that a new one cannot be
 added without being tested.

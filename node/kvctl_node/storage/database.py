@@ -39,7 +39,7 @@ from kvctl_node.errors import (
     StorageFullError,
 )
 from kvctl_node.storage.disk.wal_tail import has_unreplayed_commits
-from kvctl_node.storage.formats import FORMAT_VERSION
+from kvctl_node.storage.migrations import FORMAT_VERSION
 
 PAGE_BYTES = 4096
 WAL_SUFFIX = "-wal"

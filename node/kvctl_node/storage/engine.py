@@ -17,25 +17,25 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from kvctl_node.config import StorageConfig
-from kvctl_node.config.node_directory import DATABASE_FILE
+from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.errors import CorruptRecordError, DataDirectoryError, StorageError
-from kvctl_node.ownership.ring.key_hash import PlacedKeys
 from kvctl_node.ports import Position, Record, ScanPage
 from kvctl_node.protocol.status import StorageStats
-from kvctl_node.storage.background.housekeeping import Housekeeping
+from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.storage.commit_log import CommitLog
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
 from kvctl_node.storage.database import Database, opening_error, storage_error
+from kvctl_node.storage.disk.commit_marker import NOTED_INODE, DiskMark
 from kvctl_node.storage.disk.directory_lock import lock_directory
-from kvctl_node.storage.disk.disk_mark import NOTED_INODE, DiskMark
 from kvctl_node.storage.disk.durable_file import sync_directory, sync_file
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.hint_queues import SqliteHintQueues
+from kvctl_node.storage.maintenance import Housekeeping
+from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.metadata import ConflictedKeys, Metadata
 from kvctl_node.storage.scan import scan_page
-from kvctl_node.storage.tables.memtable import Memtable
-from kvctl_node.storage.tables.record_codec import ABSENT
-from kvctl_node.storage.tables.table_set import TABLES_DIRECTORY, TableSet
+from kvctl_node.storage.sstable.record_codec import ABSENT
+from kvctl_node.storage.sstable.table_set import TABLES_DIRECTORY, TableSet
 
 SEGMENT_BYTES_FACTOR = 4
 """A log segment this many times the memtable limit is cut even if its memtable is small: a key that

@@ -23,8 +23,8 @@ from operator import itemgetter
 from typing import Protocol
 
 from kvctl_node.ports import Position, Record, ScanPage, StoredEntry
-from kvctl_node.storage.tables.block import place_of, position_of
-from kvctl_node.storage.tables.record_codec import decode_payload
+from kvctl_node.storage.sstable.block import place_of, position_of
+from kvctl_node.storage.sstable.record_codec import decode_payload
 
 EXAMINED_MIN = 1024
 

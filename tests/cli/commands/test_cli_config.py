@@ -14,7 +14,7 @@ from kvctl.cluster.config.explain import explain, leaves_out_earlier_writes
 from kvctl.cluster.manager import Cluster
 from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config import QuorumConfig
-from kvctl_node.config.config_file import load_config
+from kvctl_node.config.loader import load_config
 from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster
 

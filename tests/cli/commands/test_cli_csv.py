@@ -15,7 +15,7 @@ from kvctl.transfer.csv_dump import dump_row, header_row
 from kvctl.transfer.entries import InputReport, ReadOptions
 from kvctl.transfer.formats import read_entries
 from kvctl.transfer.jsonl import record_document
-from kvctl_node.causality.siblings import encode_object
+from kvctl_node.causality.dvvset import encode_object
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored
 

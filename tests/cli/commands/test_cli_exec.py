@@ -14,7 +14,7 @@ import pytest
 from kvctl.cluster.manager import Cluster
 from kvctl.gateway.settings import SETTINGS_FILE, GatewaySettings, write_settings
 from kvctl.paths import ClusterDirectory
-from kvctl_node.runtime.security import create_keys
+from kvctl_node.runtime.curve_keys import create_keys
 from tests.cli.cli_run import Command
 from tests.ports import free_ports
 

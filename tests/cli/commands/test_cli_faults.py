@@ -9,7 +9,7 @@ import pytest
 from kvctl.cluster.faults.injection import Healed, Injected, Network
 from kvctl.paths import cluster_directory
 from kvctl_node.protocol.link_fault import LinkFault
-from kvctl_node.runtime.security import create_keys
+from kvctl_node.runtime.curve_keys import create_keys
 from tests.cli.cli_run import Command
 
 CUT = LinkFault(

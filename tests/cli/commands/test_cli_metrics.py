@@ -21,7 +21,7 @@ from kvctl.metrics.server import Collect, ScrapeServer, format_for, parse_addres
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.open_files import allow_connections
+from kvctl_node.runtime.fd_limits import allow_connections
 from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster
 from tests.node_statuses import node_status

@@ -16,9 +16,9 @@ from kvctl.errors import ClusterUnreachableError
 from kvctl.transfer import jsonl
 from kvctl.transfer.jsonl import parse_record, read_lines, record_document
 from kvctl.transfer.loader import REFUSALS_NAMED_MAX
-from kvctl_node.causality.siblings import encode_object
+from kvctl_node.causality.dvvset import encode_object
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
-from kvctl_node.ownership.ring.key_hash import partition_of
+from kvctl_node.ring.partitioner import partition_of
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import VALUE_BYTES_MAX, FakeClient, stored
 

@@ -15,7 +15,7 @@ from kvctl.cluster.monitoring import logs
 from kvctl.errors import MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
-from kvctl_node.config.node_directory import EVENT_FILE
+from kvctl_node.config.node_layout import EVENT_FILE
 
 
 class Told:

@@ -26,10 +26,10 @@ from kvctl.schemas.cluster import (
     OwnerDocument,
     RingDocument,
 )
-from kvctl_node.ownership.topology.founding import founding_map
 from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.topology.initial import founding_map
 from tests.cli.commands.test_cli_lifecycle import status_of
 from tests.node_statuses import node_status
 

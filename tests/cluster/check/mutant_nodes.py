@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from kvctl_node.replication.handoff.stray_copies import StrayCopies
-from kvctl_node.requests.gets.get_coordinator import GetCoordinator
-from tests.simulation.broken_variants import hint_is_deleted_when_sent
+from kvctl_node.coordinator.get import GetCoordinator
+from kvctl_node.replication.handoff.cleanup import StrayCopies
+from tests.simulation.mutants import hint_is_deleted_when_sent
 
 ROOT = Path(__file__).parents[3]
 AS_A_NODE_STARTS = """\

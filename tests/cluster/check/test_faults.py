@@ -15,7 +15,7 @@ from kvctl.cluster.faults.injection import FaultOptions
 from kvctl.cluster.manager import Cluster
 from kvctl.cluster.state.lock import hold_lock
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfig, TimingConfig
-from kvctl_node.config.node_directory import FAULTS_FILE
+from kvctl_node.config.node_layout import FAULTS_FILE
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command, CommandResult
 

@@ -19,7 +19,7 @@ from kvctl.cluster.lifecycle.sidecars import find_gateway
 from kvctl.cluster.manager import Cluster
 from kvctl.errors import NodeStartError, PortTakenError
 from kvctl.gateway.settings import GatewaySettings, read_settings, write_settings
-from kvctl_node.runtime.open_files import allow_connections
+from kvctl_node.runtime.fd_limits import allow_connections
 from tests.ports import free_ports
 
 CONNECTIONS = 1100

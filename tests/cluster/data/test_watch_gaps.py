@@ -9,7 +9,7 @@ import pytest
 from kvctl.cli.commands.watch import ChangeFeed
 from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
-from kvctl_node.config.node_directory import EVENT_FILE
+from kvctl_node.config.node_layout import EVENT_FILE
 from tests.cli.cli_run import Command
 
 BATCHED, SINGLE = 1000, 50

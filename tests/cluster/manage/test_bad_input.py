@@ -18,7 +18,7 @@ from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.errors import OverloadedError
 from kvctl_node.protocol.status import TransportSnapshot
-from kvctl_node.runtime.security import (
+from kvctl_node.runtime.curve_keys import (
     CLIENT_KEY_NAME,
     CurveKey,
     key_path,

@@ -1,6 +1,6 @@
 """Real processes on what an earlier version wrote: it opens whole, or nothing is changed.
 
-`tests/unit/node/storage/test_earlier_formats.py` opens the stores of all earlier versions.
+`tests/unit/node/storage/test_migrations.py` opens the stores of all earlier versions.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from kvctl.client import connect
 from kvctl.cluster.manager import Cluster
 from kvctl.cluster.state.lock import Caller
 from kvctl.errors import HomeError
-from kvctl_node.storage.formats import FORMAT_VERSION
-from tests.earlier.stores import expected, unpack
+from kvctl_node.storage.migrations import FORMAT_VERSION
+from tests.old_formats.stores import expected, unpack
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ import psutil
 
 from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
-from kvctl_node.runtime.open_files import client_files, node_files
+from kvctl_node.runtime.fd_limits import client_files, node_files
 
 
 def open_files(cluster: Cluster) -> list[int]:

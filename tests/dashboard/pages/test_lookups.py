@@ -12,7 +12,7 @@ from kvctl.analysis.feeds.live import new_events
 from kvctl.cluster.monitoring.logs import NodeFiles
 from kvctl.dashboard.lookups import LogLine, Lookups
 from kvctl.paths import ClusterDirectory
-from kvctl_node.config.node_directory import EVENT_FILE, LOG_FILE
+from kvctl_node.config.node_layout import EVENT_FILE, LOG_FILE
 from tests.cli.stopped_cluster import make_cluster
 
 AT = "2026-12-24T16:46:10.181Z"

@@ -6,7 +6,7 @@ from itertools import pairwise
 import pytest
 
 from kvctl.sim.cluster import VirtualCluster
-from kvctl_node.causality.siblings import decode_object, encode_object
+from kvctl_node.causality.dvvset import decode_object, encode_object
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaPut
@@ -17,10 +17,10 @@ from kvctl_node.protocol.repair_messages import (
     RepairKeys,
     RepairKeysReply,
 )
-from kvctl_node.replication.anti_entropy import comparison
+from kvctl_node.replication.anti_entropy import exchange
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
 from kvctl_node.replication.replica.conflicts import COUNTED
-from tests.scenarios.repair.repairing import (
+from tests.scenarios.repair.helpers import (
     BY_COMMAND_ONLY,
     admin,
     agree_on,
@@ -264,7 +264,7 @@ def test_a_background_round_ignores_keys_that_differ_only_because_writes_are_in_
 
 @pytest.mark.slow
 def test_a_data_center_that_lacks_much_gets_all_of_it_in_one_round(monkeypatch):
-    monkeypatch.setattr(comparison, "SUSPECTS_MAX", 20)
+    monkeypatch.setattr(exchange, "SUSPECTS_MAX", 20)
     cluster = VirtualCluster(dc="aaabbb")
     keys = [f"k{number}" for number in range(400)]
     for key in keys:

@@ -13,8 +13,8 @@ from kvctl_node.protocol.repair_messages import (
     MerkleReply,
     RepairKeysReply,
 )
-from tests.scenarios.answers import failure_of, values
-from tests.scenarios.repair.repairing import agree_on, events, fill, restart, watch, wipe
+from tests.scenarios.repair.helpers import agree_on, events, fill, restart, watch, wipe
+from tests.scenarios.responses import failure_of, values
 
 
 @pytest.mark.parametrize("only_peers_remember", [False, True])

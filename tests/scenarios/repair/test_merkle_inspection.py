@@ -6,8 +6,8 @@ from kvctl.analysis.merkle_diff import Level, TreePosition, children_of, keys_of
 from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import MERKLE_HASHES, MERKLE_KEYS
-from tests.scenarios.answers import failure_of
-from tests.scenarios.repair.repairing import BY_COMMAND_ONLY, admin, ask, store, version
+from tests.scenarios.repair.helpers import BY_COMMAND_ONLY, admin, ask, store, version
+from tests.scenarios.responses import failure_of
 
 PAIR = ("n1", "n2")
 

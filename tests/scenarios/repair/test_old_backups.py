@@ -11,9 +11,8 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Position
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
 from kvctl_node.protocol.repair_messages import ScreenAnswer
-from tests.scenarios.answers import failure_of, values
-from tests.scenarios.members.test_moving import at_rest
-from tests.scenarios.repair.repairing import (
+from tests.scenarios.membership.test_rebalance import at_rest
+from tests.scenarios.repair.helpers import (
     events,
     everywhere,
     place_of,
@@ -21,8 +20,9 @@ from tests.scenarios.repair.repairing import (
     restart,
     wipe,
 )
-from tests.scenarios.repair.test_reaping import GRACE_S, cluster_of
-from tests.scenarios.requests.test_truncation import put_by_many_actors
+from tests.scenarios.repair.test_tombstone_gc import GRACE_S, cluster_of
+from tests.scenarios.requests.test_clock_pruning import put_by_many_actors
+from tests.scenarios.responses import failure_of, values
 
 
 def images_of(cluster: VirtualCluster, *names: str) -> dict[str, DiskImage]:

@@ -8,8 +8,8 @@ from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.config import RepairConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone
-from tests.scenarios.answers import failure_of, values
-from tests.scenarios.repair.repairing import agree_on, cut_off, damage, hints, place_of
+from tests.scenarios.repair.helpers import agree_on, cut_off, damage, hints, place_of
+from tests.scenarios.responses import failure_of, values
 
 
 def told(cluster, name, kind):

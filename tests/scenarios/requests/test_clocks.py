@@ -9,7 +9,7 @@ from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import PingAck
-from tests.scenarios.answers import failure_of, values
+from tests.scenarios.responses import failure_of, values
 
 DAY_MS = 24 * 60 * 60 * 1000
 NODES = ("n1", "n2", "n3")

@@ -9,8 +9,8 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.events import NodeEvent
-from tests.scenarios.answers import failure_of
 from tests.scenarios.requests.test_sloppy_quorum import key_owned_by
+from tests.scenarios.responses import failure_of
 
 
 def about(cluster: VirtualCluster, key: str) -> list[NodeEvent]:

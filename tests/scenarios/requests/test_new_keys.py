@@ -13,10 +13,10 @@ from kvctl.sim import hosts
 from kvctl.sim.cluster import VirtualCluster
 from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.causal_context import CausalContext
-from kvctl_node.causality.siblings import Sibling, StoredObject, encode_object
+from kvctl_node.causality.dvvset import Sibling, StoredObject, encode_object
 from kvctl_node.config import LimitsConfig
+from kvctl_node.coordinator import batch, put_batch
 from kvctl_node.errors import FailureKind
-from kvctl_node.ownership.ring.key_hash import PlacedKeys
 from kvctl_node.ports import Record
 from kvctl_node.protocol.client_messages import (
     ClientReply,
@@ -28,14 +28,13 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.protocol.codec import decode_each_reply, decode_replies
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaGet, ReplicaPut, ReplicaPuts
-from kvctl_node.replication.replica import new_copies
+from kvctl_node.replication.replica import bulk_insert
 from kvctl_node.replication.replica import service as replica_service
-from kvctl_node.replication.replica.forgotten import shortened_through_ms
-from kvctl_node.requests import request_batch
-from kvctl_node.requests.puts import put_batch
-from tests.scenarios.answers import token_of, values
+from kvctl_node.replication.replica.reap_watermark import shortened_through_ms
+from kvctl_node.ring.partitioner import PlacedKeys
 from tests.scenarios.frames import KEYS, Tap, ask, puts, write_behind_back
-from tests.scenarios.repair.repairing import agree_on, place_of, restart, version
+from tests.scenarios.repair.helpers import agree_on, place_of, restart, version
+from tests.scenarios.responses import token_of, values
 
 NAMES = ["n1", "n2", "n3"]
 
@@ -149,7 +148,7 @@ def test_a_key_that_is_named_twice_gets_both_versions(cluster: VirtualCluster) -
 def test_too_much_for_one_batch_becomes_several(
     monkeypatch: pytest.MonkeyPatch, bound: str, most: int, count: int, value: str, batches: int
 ) -> None:
-    monkeypatch.setattr(request_batch, bound, most)
+    monkeypatch.setattr(batch, bound, most)
     cluster = VirtualCluster(3)
     tap, keys = Tap(cluster), [f"k{number}" for number in range(count)]
     done = ask(cluster, *puts(cluster, *keys, value=value, kind=PutKind.BLIND))
@@ -164,7 +163,7 @@ def test_a_batch_with_new_keys_has_no_more_room_than_another(
 ) -> None:
     ask(cluster, *puts(cluster, KEYS[0], kind=PutKind.BLIND))
     cluster.run_for(0.1)
-    monkeypatch.setattr(request_batch, "BATCH_BYTES_MAX", 10_000)
+    monkeypatch.setattr(batch, "BATCH_BYTES_MAX", 10_000)
     tap = Tap(cluster)
     ask(cluster, *puts(cluster, *KEYS[:4], value="x" * 2900, kind=PutKind.BLIND))
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (2 * 2, 0)
@@ -248,7 +247,7 @@ def test_a_clock_that_may_have_been_shortened_is_noted_of_new_keys_too() -> None
     replica = cluster.node("n1").parts.replica
     context = CausalContext(tuple((f"n{number}#1", 1, 7 + number) for number in range(10)))
     content = encode_object(StoredObject(context, (Sibling("n9#1", 1, b"v"),)))
-    new_copies.apply_new(replica, cluster.ring.placed([b"k"]), [content], [b""])
+    bulk_insert.apply_new(replica, cluster.ring.placed([b"k"]), [content], [b""])
     assert shortened_through_ms(replica.storage) == 7
 
 
@@ -281,7 +280,7 @@ def test_they_are_what_they_would_be_one_by_one(
     together = run()
     with pytest.MonkeyPatch.context() as patch:
         for module in (put_batch, replica_service):
-            assert module.may_be_held is new_copies.may_be_held  # type: ignore[attr-defined]
+            assert module.may_be_held is bulk_insert.may_be_held  # type: ignore[attr-defined]
             patch.setattr(module, "may_be_held", lambda replica, placed: range(len(placed.keys)))
         one_by_one = run()
     assert together == one_by_one

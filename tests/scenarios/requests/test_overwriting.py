@@ -6,14 +6,14 @@ import pytest
 
 from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
-from kvctl_node.causality.recent_requests import RecentRequests, decode_recent, encode_recent
-from kvctl_node.causality.siblings import Sibling, StoredObject, decode_object
+from kvctl_node.causality.dvvset import Sibling, StoredObject, decode_object
+from kvctl_node.causality.idempotency import RecentRequests, decode_recent, encode_recent
+from kvctl_node.coordinator.read_before_write import still_alive
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaPut, ReplicaPutReport
-from kvctl_node.requests.puts.older_versions import still_alive
-from tests.scenarios.answers import failure_of
-from tests.scenarios.repair.repairing import agree_on, losing, watch
+from tests.scenarios.repair.helpers import agree_on, losing, watch
+from tests.scenarios.responses import failure_of
 
 
 def values(cluster: VirtualCluster, key: str) -> set[bytes | None]:

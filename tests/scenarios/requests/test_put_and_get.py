@@ -3,7 +3,7 @@
 import pytest
 
 from kvctl.sim.cluster import VirtualCluster
-from kvctl_node.causality.siblings import decode_object
+from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import GetDone, PutDone, PutKind, RepairMode
@@ -15,8 +15,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaRefused,
 )
 from kvctl_node.protocol.repair_messages import HandoffPut
-from tests.scenarios.answers import failure_of, token_of, values
-from tests.scenarios.repair.repairing import (
+from tests.scenarios.repair.helpers import (
     agree_on,
     cut_off,
     damage,
@@ -26,6 +25,7 @@ from tests.scenarios.repair.repairing import (
     say,
     watch,
 )
+from tests.scenarios.responses import failure_of, token_of, values
 
 
 def test_a_put_is_read_back_through_every_node():

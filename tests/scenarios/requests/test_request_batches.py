@@ -6,8 +6,9 @@ import msgspec
 import pytest
 
 from kvctl.sim.cluster import VirtualCluster
-from kvctl_node.causality.siblings import decode_object
+from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig
+from kvctl_node.coordinator import batch
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
     ClientGet,
@@ -19,10 +20,9 @@ from kvctl_node.protocol.client_messages import (
     RepairMode,
 )
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaGets, ReplicaPut, ReplicaPuts
-from kvctl_node.requests import request_batch
-from tests.scenarios.answers import failure_of, values
 from tests.scenarios.frames import KEYS, Tap, ask, gets, in_flight, puts, write_behind_back
-from tests.scenarios.repair.repairing import admin, agree_on, damage, store, watch
+from tests.scenarios.repair.helpers import admin, agree_on, damage, store, watch
+from tests.scenarios.responses import failure_of, values
 
 
 def test_puts_and_gets_of_a_frame_travel_in_one_message_to_each_replica(
@@ -170,14 +170,14 @@ def test_beyond_the_limit_of_requests_in_flight_each_is_weighed_alone(
 def test_batches_have_a_bounded_length_and_size(
     cluster: VirtualCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(request_batch, "BATCH_MAX", 3)
+    monkeypatch.setattr(batch, "BATCH_MAX", 3)
     tap = Tap(cluster)
     ask(cluster, *puts(cluster, *KEYS))
     assert tap.kinds[ReplicaPuts] == 2 * 3
     ask(cluster, *gets(cluster, *KEYS))
     assert tap.kinds[ReplicaGets] == 2 * 3
-    monkeypatch.setattr(request_batch, "BATCH_MAX", 100)
-    monkeypatch.setattr(request_batch, "BATCH_BYTES_MAX", 1)
+    monkeypatch.setattr(batch, "BATCH_MAX", 100)
+    monkeypatch.setattr(batch, "BATCH_BYTES_MAX", 1)
     ask(cluster, *puts(cluster, *KEYS, value="new"))
     assert tap.kinds[ReplicaPuts] == 2 * 3 + 2 * len(KEYS), "each is too large for any company"
     ask(cluster, *gets(cluster, *KEYS))

@@ -7,12 +7,12 @@ import msgspec
 from kvctl.sim.cluster import VirtualCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token
-from kvctl_node.causality.restored_object import KeptObject, encode_kept
-from kvctl_node.causality.siblings import encode_context
+from kvctl_node.causality.dvvset import encode_context
+from kvctl_node.causality.restore import KeptObject, encode_kept
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientPut, PutDone, PutKind
-from tests.scenarios.answers import failure_of, token_of, values
-from tests.scenarios.repair.repairing import agree_on
+from tests.scenarios.repair.helpers import agree_on
+from tests.scenarios.responses import failure_of, token_of, values
 
 KEPT = KeptObject({"n1": 4, "n2": 1}, (("n1", 3, b"red"), ("n2", 1, b"blue")))
 

@@ -3,16 +3,16 @@
 import pytest
 
 from kvctl.sim.cluster import VirtualCluster
-from kvctl_node.causality.siblings import decode_context
+from kvctl_node.causality.dvvset import decode_context
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaGetReply, ReplicaPut
 from kvctl_node.protocol.repair_messages import HandoffPut
 from tests.contexts import includes
-from tests.scenarios.answers import failure_of, values
-from tests.scenarios.members.steered_moves import KEY, Stage
-from tests.scenarios.repair.repairing import agree_on, losing
+from tests.scenarios.membership.rebalance_schedules import KEY, Stage
+from tests.scenarios.repair.helpers import agree_on, losing
+from tests.scenarios.responses import failure_of, values
 from tests.simulation.options import TIMING
 
 FIRST = {"client": 9, "sequence": 1}

@@ -4,13 +4,13 @@ import pytest
 
 from kvctl.sim.cluster import VirtualCluster, done
 from kvctl.sim.memory_storage import MemoryStorageEngine
-from kvctl_node.causality.siblings import decode_object
+from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config.data_centers import Level
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientScan, Failed, PutKind, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaScanReply
-from tests.scenarios.answers import failure_of
-from tests.scenarios.members.steered_moves import KEY, Stage
+from tests.scenarios.membership.rebalance_schedules import KEY, Stage
+from tests.scenarios.responses import failure_of
 
 
 def scan_all(cluster, via, **options):

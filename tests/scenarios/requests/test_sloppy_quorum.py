@@ -4,13 +4,13 @@ import pytest
 
 from kvctl.sim.cluster import VirtualCluster
 from kvctl.sim.network import LinkQuality
-from kvctl_node.causality.siblings import decode_object
+from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
-from tests.scenarios.answers import failure_of, values
-from tests.scenarios.repair.repairing import damage, hints
+from tests.scenarios.repair.helpers import damage, hints
+from tests.scenarios.responses import failure_of, values
 
 
 def values_in(content):

@@ -3,10 +3,10 @@
 import pytest
 
 from kvctl.sim.cluster import VirtualCluster
+from kvctl_node.coordinator.recent_operations import BURST_MAX, KEPT_MAX
+from kvctl_node.coordinator.tracer import LEASE_S
 from kvctl_node.protocol.client_messages import ClientAdmin, Failed, GetDone, PutDone, PutKind
-from kvctl_node.requests.traces.observer import LEASE_S
-from kvctl_node.requests.traces.operations import BURST_MAX, KEPT_MAX
-from tests.scenarios.repair.repairing import admin, restart
+from tests.scenarios.repair.helpers import admin, restart
 
 
 def ask(cluster, via, **arguments):

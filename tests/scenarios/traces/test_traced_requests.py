@@ -9,6 +9,7 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTrace
 
 from kvctl.cli.render.trace import SILENT, spans_from
 from kvctl.sim.cluster import VirtualCluster
+from kvctl_node.coordinator.tracer import LEASE_S
 from kvctl_node.protocol.client_messages import (
     ClientGet,
     ClientPut,
@@ -20,9 +21,8 @@ from kvctl_node.protocol.client_messages import (
 from kvctl_node.protocol.otlp import Span, SpanKind, trace_line
 from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.trace_messages import TRACE, TRACED, TraceAnswer, request_span
-from kvctl_node.requests.traces.observer import LEASE_S
 from tests.scenarios.frames import ask
-from tests.scenarios.repair.repairing import losing, outsider_of
+from tests.scenarios.repair.helpers import losing, outsider_of
 
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
 

@@ -18,7 +18,7 @@ import msgspec
 from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.context_token import encode_token
-from kvctl_node.causality.siblings import decode_context, decode_object, encode_context
+from kvctl_node.causality.dvvset import decode_context, decode_object, encode_context
 from kvctl_node.config.data_centers import Level
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (

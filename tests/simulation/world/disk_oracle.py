@@ -10,13 +10,13 @@ from functools import lru_cache
 
 from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.causal_context import Dot
-from kvctl_node.causality.recent_requests import decode_recent
-from kvctl_node.causality.siblings import Sibling, StoredObject
+from kvctl_node.causality.dvvset import Sibling, StoredObject
+from kvctl_node.causality.idempotency import decode_recent
 from kvctl_node.config.data_centers import majority
-from kvctl_node.ownership.ring.partition_map import Row
 from kvctl_node.ports import Position, Record
 from kvctl_node.protocol.client_messages import PutKind
 from kvctl_node.replication.handoff.hint_queue import CENTER_MARK
+from kvctl_node.ring.partition_map import Row
 from tests.contexts import includes
 from tests.simulation.world.evictions import evicted_by_cap
 from tests.simulation.world.history import KeyHistory, Version

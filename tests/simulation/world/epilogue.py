@@ -18,7 +18,7 @@ from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import LinkQuality
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token
-from kvctl_node.causality.siblings import decode_context, decode_object, encode_context
+from kvctl_node.causality.dvvset import decode_context, decode_object, encode_context
 from kvctl_node.protocol.client_messages import (
     ClientGet,
     ClientPut,

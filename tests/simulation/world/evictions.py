@@ -11,7 +11,7 @@ The evidence is the change of a record on a disk, never what a node reports.
 from __future__ import annotations
 
 from kvctl_node.causality.causal_context import Dot, split_actor
-from kvctl_node.causality.recent_requests import HARD_CAP_FACTOR, Applied, RecentRequests
+from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, Applied, RecentRequests
 from tests.simulation.world.history import Version
 
 

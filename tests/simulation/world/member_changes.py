@@ -12,14 +12,14 @@ from itertools import count
 
 import msgspec
 
-from kvctl_node.membership.agreement.agreement import Agreement
-from kvctl_node.ownership.ring.server import Server
-from kvctl_node.ownership.topology.cluster_map import ClusterMap, Phase
-from kvctl_node.ownership.topology.planning import make_plan
-from kvctl_node.ownership.topology.steps import cancel
+from kvctl_node.consensus.coordinator import Agreement
 from kvctl_node.protocol.admin_messages import NewMember
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.topology.cluster_map import ClusterMap, Phase
+from kvctl_node.topology.planning import make_plan
+from kvctl_node.topology.transitions import cancel
 from tests.simulation.options import Options
-from tests.simulation.world.noted_hosts import NotedHosts
+from tests.simulation.world.recording_hosts import NotedHosts
 
 HOSTS_MAX = 9
 LOOK_S = 0.5

@@ -15,7 +15,7 @@ from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import Link, LinkQuality
 from tests.simulation.options import Fault, Options
 from tests.simulation.world.member_changes import MemberChanges
-from tests.simulation.world.noted_hosts import NotedHosts
+from tests.simulation.world.recording_hosts import NotedHosts
 
 CUT_S = (0.05, 4.0)
 PAUSE_S = (0.05, 3.0)

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
 from kvctl_node.causality.context_token import decode_token
-from kvctl_node.causality.siblings import Sibling, StoredObject, decode_context, decode_object
+from kvctl_node.causality.dvvset import Sibling, StoredObject, decode_context, decode_object
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
@@ -42,8 +42,8 @@ from tests.simulation.world.quorums import Quorums
 from tests.simulation.world.violation import Violation
 
 if TYPE_CHECKING:
+    from tests.simulation.world.checked_hosts import JudgedHosts
     from tests.simulation.world.disk_oracle import DiskOracle
-    from tests.simulation.world.judged_hosts import JudgedHosts
 
 decoded = lru_cache(maxsize=1 << 14)(decode_object)
 """`decode_object`, which is asked for the same bytes by every copy."""

@@ -21,9 +21,9 @@ from kvctl.analysis.availability import (
 from kvctl.analysis.model.connectivity import reach_of
 from kvctl.analysis.model.dc_quorum import quorum_within
 from kvctl_node.config import QuorumConfig
-from kvctl_node.ownership.ring.partition_map import PartitionMap
-from kvctl_node.ownership.ring.preference_list import walk
-from kvctl_node.ownership.ring.server import Server
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.ring.preference_list import walk
 from tests.placing import first_ring
 from tests.unit.analysis.model.scripted_cluster import NAMES, ring_of
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kvctl.analysis.merkle_diff import Level, TreePosition, children_of, keys_of
-from kvctl_node.ownership.ring.key_hash import GROUP_PARTITIONS
 from kvctl_node.protocol.admin_messages import HashesAnswer, KeyRow
 from kvctl_node.replication.anti_entropy import merkle_pair
+from kvctl_node.ring.partitioner import GROUP_PARTITIONS
 
 PAIR = ("n1", "n2")
 

@@ -25,7 +25,7 @@ from kvctl.client.request_loop import RequestLoop
 from kvctl.client.sockets import NodeSockets
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token
-from kvctl_node.causality.siblings import (
+from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     StoredObject,
     encode_context,
@@ -33,7 +33,6 @@ from kvctl_node.causality.siblings import (
     put_version,
 )
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, TimingConfig
-from kvctl_node.ownership.ring.server import Server
 from kvctl_node.protocol.client_messages import (
     ClientDescribe,
     ClientGet,
@@ -56,7 +55,8 @@ from kvctl_node.protocol.client_messages import (
 from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.peer_frames import decode_requests
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.security import create_keys, key_path, load_key
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.runtime.curve_keys import create_keys, key_path, load_key
 from tests.placing import first_ring
 
 _Request = TypeVar("_Request")

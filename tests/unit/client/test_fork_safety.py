@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from kvctl_node.config.config_file import encode_config
+from kvctl_node.config.loader import encode_config
 from kvctl_node.protocol.client_messages import ClientPut
 from tests.unit.client.scripted_node import ScriptedCluster
 

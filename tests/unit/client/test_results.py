@@ -8,7 +8,7 @@ from kvctl.client.results import GetResult, PutResult, encode_value
 from kvctl.errors import ConflictError
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.context_token import decode_token, token_from_text
-from kvctl_node.causality.siblings import (
+from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     Sibling,
     StoredObject,

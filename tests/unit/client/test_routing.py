@@ -15,7 +15,6 @@ from kvctl.client.request import Pending, PendingGet, PendingPut
 from kvctl.client.routing import CROWDED_FACTOR, CROWDED_FROM, Router
 from kvctl.client.topology import ClusterMap
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
-from kvctl_node.ownership.ring.server import Server
 from kvctl_node.protocol.client_messages import (
     ClientGet,
     ClientPut,
@@ -23,6 +22,7 @@ from kvctl_node.protocol.client_messages import (
     ClientRequest,
     PutKind,
 )
+from kvctl_node.ring.node_spec import Server
 from tests.placing import first_ring
 from tests.unit.client.scripted_node import DEADLINE_S, NAMES, ScriptedCluster
 

@@ -33,7 +33,7 @@ def modules_after(statement: str) -> set[str]:
         ("kvctl.pytest_plugin", (*NODE, "kvctl.errors")),
         ("kvctl.analysis.model.reducer", ("rich", "zmq")),
         ("kvctl.analysis.availability", ("rich", "zmq")),
-        ("kvctl_node.node_process", ("kvctl",)),
+        ("kvctl_node.server", ("kvctl",)),
     ],
 )
 def test_importing_it_loads_no_more_than_it_needs(module: str, unwanted: tuple[str, ...]) -> None:

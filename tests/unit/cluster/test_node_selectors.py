@@ -16,7 +16,7 @@ from kvctl.cluster.membership.change_request import leaving
 from kvctl.cluster.state.locked_state import HeldState
 from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
-from kvctl_node.config.node_directory import FAULTS_FILE
+from kvctl_node.config.node_layout import FAULTS_FILE
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import decode_faults
 

@@ -12,10 +12,10 @@ from kvctl.client.results import GetResult
 from kvctl.gateway.context import Store
 from kvctl.gateway.dispatch import COMMANDS, dispatch
 from kvctl.gateway.session import Session
-from kvctl_node.causality.siblings import EMPTY_OBJECT, StoredObject, encode_object
+from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, encode_object
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError, StoreError
-from kvctl_node.ownership.ring.key_hash import partition_of
+from kvctl_node.ring.partitioner import partition_of
 from tests.cli.fake_client import CLUSTER_ID, stored
 
 CONFIG = ClusterConfig(

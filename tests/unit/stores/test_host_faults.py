@@ -17,11 +17,11 @@ from kvctl.stores import native_faults
 from kvctl.stores.fault_schedule import DiskHarm, FaultKind, PlannedFault, draw_schedule
 from kvctl.stores.native_faults import course_of, cut_tail, flip_bit
 from kvctl_node.config import StorageConfig
-from kvctl_node.config.node_directory import DATABASE_FILE
+from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.errors import CorruptRecordError, InvalidRequestError
 from kvctl_node.ports import Instant, Record
-from kvctl_node.protocol.machine_fault import MachineFault
-from kvctl_node.runtime.machine import MachineFaults, SystemClock
+from kvctl_node.protocol.host_fault import MachineFault
+from kvctl_node.runtime.faults.host_faults import MachineFaults, SystemClock
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.engine import SqliteStorageEngine
@@ -29,7 +29,7 @@ from kvctl_node.storage.engine import SqliteStorageEngine
 DIES_WHILE_IT_WRITES = """
 import sys
 from pathlib import Path
-from kvctl_node.protocol.machine_fault import AFTER_A_COMMIT, MachineFault
+from kvctl_node.protocol.host_fault import AFTER_A_COMMIT, MachineFault
 from tests.unit.stores.test_host_faults import machine_at, write
 machine, engine = machine_at(Path(sys.argv[1]))
 write(engine, 50)

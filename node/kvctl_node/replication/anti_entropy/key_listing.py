@@ -6,8 +6,8 @@ partition in order, a bounded number of keys at a time, and keeps those of the l
 
 from __future__ import annotations
 
-from kvctl_node.ownership.ring.key_hash import leaf_of
 from kvctl_node.ports import Position, Record, StorageEngine
+from kvctl_node.ring.partitioner import leaf_of
 
 KEYS_EXAMINED_MAX = 512
 """Keys read at once."""

@@ -16,9 +16,9 @@ from enum import IntEnum
 
 import mmh3
 
-from kvctl_node.ownership.ring.key_hash import GROUP_PARTITIONS, LEAVES_PER_PARTITION
-from kvctl_node.ownership.ring.partition_map import Row
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES, MerkleTree
+from kvctl_node.ring.partition_map import Row
+from kvctl_node.ring.partitioner import GROUP_PARTITIONS, LEAVES_PER_PARTITION
 
 
 class MerkleLevel(IntEnum):

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from kvctl_node.ports import Hint, HintedKey, Instant
 from kvctl_node.ports.outbox import Outbox, names_of
 from kvctl_node.protocol.admin_messages import HintQueueRow
-from kvctl_node.replication.conversation import Conversation
+from kvctl_node.replication.task import Conversation
 
 CENTER_MARK: Final = "@"
 """Begins the name of a target that is a data center."""

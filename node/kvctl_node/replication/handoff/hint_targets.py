@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.replication.handoff.hint_queue import CENTER_MARK
+from kvctl_node.topology.active import RingInForce
 
 
 class HintTargets(msgspec.Struct, frozen=True):

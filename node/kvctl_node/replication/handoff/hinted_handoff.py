@@ -39,14 +39,14 @@ from msgspec import structs
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.peer_liveness import PeerLiveness
-from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.ports import Hint, HintedKey, Instant, Record, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
-from kvctl_node.replication.conversation import Conversation, Story
 from kvctl_node.replication.handoff.hint_queue import CENTER_MARK, Queue, Sent
 from kvctl_node.replication.handoff.hint_targets import HintTargets
+from kvctl_node.replication.task import Conversation, Story
+from kvctl_node.topology.active import RingInForce
 
 FAR_WINDOWS = 8
 """Another data center may be a tenth of a second away: so many times more is under way."""

@@ -14,11 +14,11 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from kvctl_node.causality.siblings import StoredObject, decode_object
-from kvctl_node.ownership.ring.key_hash import partition_of
-from kvctl_node.ownership.ring.partition_map import PartitionMap
+from kvctl_node.causality.dvvset import StoredObject, decode_object
 from kvctl_node.ports import StorageEngine, StoredEntry
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.ring.partitioner import partition_of
 
 COUNTED: Final = "conflicts_counted"
 

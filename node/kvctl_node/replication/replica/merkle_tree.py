@@ -30,10 +30,10 @@ from collections.abc import Iterable, Sequence
 
 import mmh3
 
-from kvctl_node.causality.siblings import is_deleted
-from kvctl_node.ownership.ring.key_hash import LEAF_SHIFT, LEAVES_PER_PARTITION, PlacedKeys, hash_of
+from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.ports import Position, Record, StorageEngine, StoredEntry
-from kvctl_node.replication.replica.pages import read_on
+from kvctl_node.replication.replica.paging import read_on
+from kvctl_node.ring.partitioner import LEAF_SHIFT, LEAVES_PER_PARTITION, PlacedKeys, hash_of
 
 HASH_BYTES = 16
 SLICE_BYTES_MAX = 1024 * 1024

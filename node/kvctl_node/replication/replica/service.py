@@ -13,8 +13,6 @@ from msgspec.structs import replace
 
 from kvctl_node.errors import CorruptRecordError, FailureKind
 from kvctl_node.membership.cluster_clock import ClusterClock
-from kvctl_node.ownership.ring.key_hash import PlacedKeys
-from kvctl_node.ownership.topology.in_force import RingInForce
 from kvctl_node.ports import Instant, Record
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.peer_messages import (
@@ -34,9 +32,11 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.replica.copies import NO_COPY, Replica
-from kvctl_node.replication.replica.key_range import read_range
-from kvctl_node.replication.replica.new_copies import apply_new, may_be_held
+from kvctl_node.replication.replica.bulk_insert import apply_new, may_be_held
+from kvctl_node.replication.replica.local_replica import NO_COPY, Replica
+from kvctl_node.replication.replica.range_scan import read_range
+from kvctl_node.ring.partitioner import PlacedKeys
+from kvctl_node.topology.active import RingInForce
 
 Testimony = tuple[ReplicaState, bytes, bytes]
 """(state, content, recent requests), as `ReplicaGetReply` and `ReplicaPutReport` say it."""

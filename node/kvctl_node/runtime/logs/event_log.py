@@ -2,7 +2,7 @@
 
 `seq` counts from 1 in each generation of the node, so (generation, seq) orders a node's events
 whatever its clock did, and a gap shows what a slow subscriber missed. `clock` tells across nodes
-which event could have led to which (`kvctl_node.causality.trace_clock`).
+which event could have led to which (`kvctl_node.protocol.event_clock`).
 
 The core decides what is worth telling and when (`Outbox.record`). The events of a turn are written
 after its commit, so nothing is told that did not happen, and before anything of it is sent, so
@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from kvctl_node.config.node_directory import EVENT_FILE
+from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.events import NodeEvent

@@ -12,7 +12,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from kvctl_node.config.node_directory import LOG_FILE
+from kvctl_node.config.node_layout import LOG_FILE
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 
 LOG_FILE_BYTES_MAX = 4 * 1024 * 1024

@@ -10,7 +10,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from kvctl_node.config.node_directory import TRACE_FILE
+from kvctl_node.config.node_layout import TRACE_FILE
 from kvctl_node.protocol.otlp import Span, Value, trace_line
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 

@@ -18,9 +18,9 @@ from kvctl.analysis.model.observation import (
 )
 from kvctl.analysis.model.reducer import reduce
 from kvctl.analysis.model.state import ClusterView
-from kvctl_node.ownership.ring.partition_map import PartitionMap
-from kvctl_node.ownership.ring.server import Server
 from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.partition_map import PartitionMap
 from tests.placing import first_ring
 
 BEGAN_MS = 1_763_878_400_000

@@ -8,7 +8,7 @@ import pytest
 
 from kvctl.cluster.state.registry import ClusterRun, Registry
 from kvctl.paths import ClusterDirectory, cluster_directory
-from kvctl_node.runtime.security import create_keys
+from kvctl_node.runtime.curve_keys import create_keys
 from tests.unit.cluster.doctor.findings import CONFIG
 
 

@@ -13,10 +13,10 @@ from kvctl.cluster.state.lock import Caller
 from kvctl.cluster.state.locked_state import HeldState
 from kvctl.errors import CopiedClusterError, NodeStartError
 from kvctl.paths import ClusterDirectory
-from kvctl_node.storage.formats import FORMAT_VERSION
-from kvctl_node.storage.formats.conversion import format_of
 from kvctl_node.storage.metadata import checksum_of
-from tests.earlier.stores import unpack
+from kvctl_node.storage.migrations import FORMAT_VERSION
+from kvctl_node.storage.migrations.runner import format_of
+from tests.old_formats.stores import unpack
 
 NODES = ("n1", "n2", "n3", "n4")
 

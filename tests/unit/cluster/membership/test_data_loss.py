@@ -10,9 +10,9 @@ import pytest
 from kvctl.cluster.membership.data_loss import Cost, cost_of
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig, QuorumConfig
-from kvctl_node.ownership.ring.partition_map import NO_PREVIOUS, PartitionMap
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.client_messages import Description
+from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from tests.unit.cluster.membership.test_progress import answer
 
 ROWS = (("n1", "n2"), ("n2", "n3"), ("n3", "n1"), ("n1", "n3"))

@@ -10,7 +10,7 @@ from kvctl.cluster.monitoring.admin_client import NodeCommands
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.admin_messages import CHANGES
-from kvctl_node.runtime.security import create_keys
+from kvctl_node.runtime.curve_keys import create_keys
 
 
 def test_who_does_not_listen_is_not_waited_for(tmp_path: Path) -> None:

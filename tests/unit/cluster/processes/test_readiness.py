@@ -20,7 +20,7 @@ from kvctl.cluster.processes.readiness import (
 from kvctl.errors import PortTakenError, WaitTimeoutError
 from kvctl.paths import cluster_directory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
-from kvctl_node.config.node_directory import EXIT_FILE
+from kvctl_node.config.node_layout import EXIT_FILE
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot, TransportSnapshot
 
 NAMES = ("n1", "n2", "n3")

@@ -22,7 +22,7 @@ from kvctl.cluster.processes.spawn import spawn_detached, spawn_node
 from kvctl.cluster.state.registry import NodeRun
 from kvctl.errors import NodeStartError
 from kvctl.paths import ClusterDirectory
-from kvctl_node.config.node_directory import EXIT_FILE, EXIT_ROOM_FILE
+from kvctl_node.config.node_layout import EXIT_FILE, EXIT_ROOM_FILE
 
 NOTE = b'{"code":74,"message":"The disk is full."}'
 

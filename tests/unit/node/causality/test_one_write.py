@@ -10,8 +10,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
-from kvctl_node.causality.recent_requests import NO_REQUESTS, Applied, RecentRequests
-from kvctl_node.causality.siblings import (
+from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     StoredObject,
     basis_of,
@@ -22,6 +21,7 @@ from kvctl_node.causality.siblings import (
     put_version,
     replace_version,
 )
+from kvctl_node.causality.idempotency import NO_REQUESTS, Applied, RecentRequests
 
 NODES = ("x#1", "y#1", "z#1")
 NO_LIMIT = 10_000

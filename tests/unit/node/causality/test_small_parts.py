@@ -11,15 +11,15 @@ from kvctl_node.causality.context_token import (
     token_from_text,
     token_to_text,
 )
-from kvctl_node.causality.recent_requests import (
+from kvctl_node.causality.dvvset import Sibling, StoredObject, encode_context
+from kvctl_node.causality.idempotency import (
     HARD_CAP_FACTOR,
     NO_REQUESTS,
     RecentRequests,
     decode_recent,
     encode_recent,
 )
-from kvctl_node.causality.siblings import Sibling, StoredObject, encode_context
-from kvctl_node.causality.truncation import truncate_context
+from kvctl_node.causality.pruning import truncate_context
 from kvctl_node.errors import WrongContextError
 
 CONTEXT = CausalContext((("n1#1", 3, 30), ("n2#1", 1, 10)), (("n3#1", 4, 5),))

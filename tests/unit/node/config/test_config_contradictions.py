@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
-from kvctl_node.config.config_file import parse_config
+from kvctl_node.config.loader import parse_config
 from kvctl_node.errors import ConfigError
 
 IN_CENTERS = "".join(f'[[nodes]]\nname = "{dc}{at}"\ndc = "{dc}"\n' for dc in "ab" for at in "123")

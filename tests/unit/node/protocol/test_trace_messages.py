@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvctl.manual.catalog import topic_text
-from kvctl_node.requests.traces.observer import is_sampled
+from kvctl_node.coordinator.tracer import is_sampled
 
 
 @pytest.mark.parametrize("step", [1, 2, 3, 10])

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from hypothesis import settings
 from hypothesis import strategies as st
 
-from kvctl_node.ownership.ring.partition_map import Row
-from kvctl_node.ownership.ring.quota import entitlements
-from kvctl_node.ownership.ring.server import Server
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.partition_map import Row
+from kvctl_node.ring.quota import entitlements
 
 LAWS = settings(max_examples=80, deadline=None, derandomize=True)
 

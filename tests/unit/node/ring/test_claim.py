@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from kvctl_node.errors import ConfigError
-from kvctl_node.ownership.ring.claim import share_out
-from kvctl_node.ownership.ring.partition_map import Row
-from kvctl_node.ownership.ring.preference_list import walk
-from kvctl_node.ownership.ring.quota import entitlements
-from kvctl_node.ownership.ring.server import Server
+from kvctl_node.ring.claim import share_out
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.partition_map import Row
+from kvctl_node.ring.preference_list import walk
+from kvctl_node.ring.quota import entitlements
 from tests.placing import first_ring
 from tests.unit.node.ring.ring_strategies import (
     LAWS,

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from kvctl_node.errors import ProtocolError
-from kvctl_node.ownership.ring.partition_map import NO_PREVIOUS, PartitionMap
-from kvctl_node.ownership.ring.server import Server
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from tests.placing import first_ring
 from tests.unit.node.ring.ring_strategies import LAWS, clusters, equal_servers, partition_counts
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl_node.ownership.ring.preference_list import PreferenceList, Slot, clockwise, walk
+from kvctl_node.ring.preference_list import PreferenceList, Slot, clockwise, walk
 from tests.unit.node.ring.ring_strategies import LAWS
 
 CIRCLE = (("n1", "n4"), ("n4", "n5"), ("n3", "n1"), ("n2", "n3"))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.node.runtime.sockets.transport_rig import SMALL, Cluster
+from tests.unit.node.runtime.transport.transport_rig import SMALL, Cluster
 
 
 @pytest.fixture

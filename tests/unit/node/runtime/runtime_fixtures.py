@@ -12,6 +12,7 @@ import msgspec
 import zmq
 
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
+from kvctl_node.coordinator.tracer import Observer
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Arrivals, Instant
@@ -20,8 +21,7 @@ from kvctl_node.protocol.client_messages import ClientReply, ClientRequest, Quor
 from kvctl_node.protocol.codec import decode_each_reply, encode_frame
 from kvctl_node.protocol.link_fault import LinkFault, decode_faults
 from kvctl_node.protocol.peer_messages import PeerFrame
-from kvctl_node.requests.traces.observer import Observer
-from kvctl_node.runtime.security import CurveKey, create_keys, key_path, load_key
+from kvctl_node.runtime.curve_keys import CurveKey, create_keys, key_path, load_key
 from tests.ports import free_ports
 
 DEADLINE_S = 60.0

@@ -9,10 +9,10 @@ import pytest
 
 from kvctl_node.ports import Instant
 from kvctl_node.runtime.event_loop import EventLoop
-from kvctl_node.runtime.machine import SystemClock
+from kvctl_node.runtime.faults.host_faults import SystemClock
 from kvctl_node.runtime.stop_signal import StopSignal
 from tests.unit.node.runtime.runtime_fixtures import EchoNode, FakeStorage, Journal
-from tests.unit.node.runtime.sockets.transport_rig import Cluster
+from tests.unit.node.runtime.transport.transport_rig import Cluster
 
 
 @pytest.mark.slow

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from kvctl_node.runtime import boot_id, garbage_schedule, process_stats
+from kvctl_node.runtime import boot_id, process_stats, python_gc
 from kvctl_node.runtime.boot_id import read_boot_id
-from kvctl_node.runtime.garbage_schedule import GarbageSchedule
+from kvctl_node.runtime.python_gc import GarbageSchedule
 
 
 class Knot:
@@ -37,7 +37,7 @@ def tie() -> weakref.ref[Knot]:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("idle", "new_objects"),
-    [(True, garbage_schedule.IDLE_OBJECTS_MIN), (False, garbage_schedule.BUSY_OBJECTS_MAX)],
+    [(True, python_gc.IDLE_OBJECTS_MIN), (False, python_gc.BUSY_OBJECTS_MAX)],
 )
 def test_garbage_is_collected_between_turns_once_enough_is_new(
     schedule: GarbageSchedule, idle: bool, new_objects: int

@@ -2,9 +2,9 @@
 
 import pytest
 
-from kvctl_node.storage.background import threads
+from kvctl_node.storage import background_jobs
 
 
 @pytest.fixture(autouse=True)
 def short_pause(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(threads, "RETRY_S", 0.01)
+    monkeypatch.setattr(background_jobs, "RETRY_S", 0.01)

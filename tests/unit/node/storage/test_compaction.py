@@ -14,14 +14,14 @@ from hypothesis import strategies as st
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import Position
-from kvctl_node.storage.background import housekeeping
-from kvctl_node.storage.background.compaction import choose_run, tier_of
-from kvctl_node.storage.background.housekeeping import PATIENCE, QUIET_S
+from kvctl_node.storage import maintenance
+from kvctl_node.storage.compaction import choose_run, tier_of
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.engine import SqliteStorageEngine
-from kvctl_node.storage.tables.bloom_filter import BloomFilter
-from kvctl_node.storage.tables.sstable import SSTable, TableDescription
-from kvctl_node.storage.tables.table_set import TableSet
+from kvctl_node.storage.maintenance import PATIENCE, QUIET_S
+from kvctl_node.storage.sstable.bloom_filter import BloomFilter
+from kvctl_node.storage.sstable.reader import SSTable, TableDescription
+from kvctl_node.storage.sstable.table_set import TableSet
 from tests.unit.node.storage import stores
 from tests.unit.node.storage.stores import fill, holds, open_engine, place, record
 
@@ -102,7 +102,7 @@ class Clock:
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     clock = Clock()
-    monkeypatch.setattr(housekeeping, "time", clock)
+    monkeypatch.setattr(maintenance, "time", clock)
     return clock
 
 

@@ -13,8 +13,8 @@ from kvctl_node.config import StorageConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
 from kvctl_node.storage.engine import SqliteStorageEngine
-from kvctl_node.storage.tables import key_index, sstable
-from kvctl_node.storage.tables.block import Block, decode_block, key_of, place_of
+from kvctl_node.storage.sstable import key_index, reader
+from kvctl_node.storage.sstable.block import Block, decode_block, key_of, place_of
 from tests.unit.node.storage.stores import flush, record
 
 PARTITIONS = 256
@@ -67,7 +67,7 @@ def test_a_prefix_reads_only_the_blocks_that_have_its_keys(tmp_path, table, monk
         records.extend(found)
         return found
 
-    monkeypatch.setattr(sstable, "decode_block", count_block)
+    monkeypatch.setattr(reader, "decode_block", count_block)
     monkeypatch.setattr(Block, "payloads", count_records)
     with closing(open_store(tmp_path)) as engine:
         assert scanned(engine, b"user:") == sorted(USERS)

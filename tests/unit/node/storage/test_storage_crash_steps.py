@@ -11,7 +11,7 @@ import pytest
 from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import HintedKey, Position, Record, StorageEngine, StoredEntry
-from kvctl_node.storage.background import housekeeping
+from kvctl_node.storage import maintenance
 from kvctl_node.storage.crash_points import CrashPoint
 from tests.unit.node.storage.stores import PARTITIONS, open_engine
 
@@ -44,7 +44,7 @@ def run_until_killed(directory: Path, acknowledged: int, point: CrashPoint, coun
         if passed == count:
             os.kill(os.getpid(), signal.SIGKILL)
 
-    housekeeping.CHECKPOINT_BYTES = 256 * 1024
+    maintenance.CHECKPOINT_BYTES = 256 * 1024
     engine = open_engine(directory, CONFIG, on_step=on_step)
     for turn in range(TURNS):
         do_turn(engine, turn)

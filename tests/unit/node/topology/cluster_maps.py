@@ -7,19 +7,12 @@ from collections.abc import Callable, Collection
 from hypothesis import strategies as st
 
 from kvctl_node.config.data_centers import majority, usual_replicas
-from kvctl_node.ownership.ring.claim import share_out
-from kvctl_node.ownership.ring.server import Server, Standing
-from kvctl_node.ownership.topology.cluster_map import ClusterMap, Phase
-from kvctl_node.ownership.topology.placement import Placement
-from kvctl_node.ownership.topology.planning import Plan, make_plan
-from kvctl_node.ownership.topology.steps import (
-    admit_disk,
-    begin,
-    cancel,
-    declare_lost,
-    finish,
-    switch,
-)
+from kvctl_node.ring.claim import share_out
+from kvctl_node.ring.node_spec import Server, Standing
+from kvctl_node.topology.cluster_map import ClusterMap, Phase
+from kvctl_node.topology.placement import Placement
+from kvctl_node.topology.planning import Plan, make_plan
+from kvctl_node.topology.transitions import admit_disk, begin, cancel, declare_lost, finish, switch
 
 PARTITIONS = 8
 

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from kvctl_node.errors import ProtocolError
-from kvctl_node.ownership.ring.server import Server
-from kvctl_node.ownership.topology.cluster_map import ClusterMap, Goal, Phase, is_quorum
-from kvctl_node.ownership.topology.placement import Placement
-from kvctl_node.ownership.topology.steps import (
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.topology.cluster_map import ClusterMap, Goal, Phase, is_quorum
+from kvctl_node.topology.placement import Placement
+from kvctl_node.topology.transitions import (
     admit_disk,
     begin,
     cancel,

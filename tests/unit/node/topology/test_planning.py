@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
-from kvctl_node.ownership.ring.server import Server
-from kvctl_node.ownership.topology.placement import Placement, by_center, gainers_at_once
-from kvctl_node.ownership.topology.planning import make_plan
-from kvctl_node.ownership.topology.steps import finish, switch
-from kvctl_node.ownership.topology.toward import toward
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.topology.next_change import toward
+from kvctl_node.topology.placement import Placement, by_center, gainers_at_once
+from kvctl_node.topology.planning import make_plan
+from kvctl_node.topology.transitions import finish, switch
 from tests.unit.node.topology.cluster_maps import founding_map, removal
 
 

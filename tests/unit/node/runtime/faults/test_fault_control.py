@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl_node.config.node_directory import FAULTS_FILE
+from kvctl_node.config.node_layout import FAULTS_FILE
 from kvctl_node.errors import InvalidRequestError, StorageError
 from kvctl_node.ports import Instant
 from kvctl_node.ports.admin_commands import AdminCommands

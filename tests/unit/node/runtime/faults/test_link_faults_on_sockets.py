@@ -7,7 +7,7 @@ import pytest
 from kvctl_node.protocol.peer_messages import Ping
 from kvctl_node.runtime.faults import link_delays
 from tests.unit.node.runtime.runtime_fixtures import StandingClock, parse_fault, wait_until
-from tests.unit.node.runtime.sockets.transport_rig import Cluster, ask
+from tests.unit.node.runtime.transport.transport_rig import Cluster, ask
 
 
 class Pair:

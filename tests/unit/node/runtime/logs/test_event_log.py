@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl_node.config.node_directory import EVENT_FILE
+from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Event
 from kvctl_node.runtime.logs.event_log import EventLog

@@ -6,7 +6,7 @@ import logging
 import re
 from pathlib import Path
 
-from kvctl_node.config.node_directory import LOG_FILE
+from kvctl_node.config.node_layout import LOG_FILE
 from kvctl_node.runtime.logs.node_log import (
     REPEAT_INTERVAL_S,
     REPEATS_MAX,

@@ -1,0 +1,67 @@
+"""Reading and writing the configuration of a cluster: TOML from people, JSON in `cluster.json`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.config.data_centers import majority, usual_replicas
+from kvctl_node.config.parsing import UNREADABLE, read_json, read_toml, why_unreadable
+from kvctl_node.config.suggestions import hint_for_name, plain_reason
+from kvctl_node.errors import ConfigError
+
+_JSON_DECODER = msgspec.json.Decoder(ClusterConfig)
+"""Made with the module: two threads that made the first one at once would crash in msgspec."""
+
+
+def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
+    """Decode and validate a TOML or JSON document; `source` names it in errors (`ConfigError`)."""
+    try:
+        if toml:
+            config = _completed(read_toml(text, ClusterConfig))
+        else:
+            config = read_json(text, _JSON_DECODER)
+    except UNREADABLE as error:
+        reason = plain_reason(why_unreadable(error, text))
+        if reason == "missing required field `nodes`":
+            raise ConfigError(
+                f"{source} does not define any nodes",
+                hint='add a [[nodes]] section for each node, with a name such as name = "n1"',
+            ) from error
+        raise ConfigError(
+            f"{source} is not a valid configuration: {reason}",
+            hint=hint_for_name(error, ClusterConfig),
+        ) from error
+    try:
+        config.validate()
+    except ConfigError as error:
+        raise ConfigError(f"{source}: {error.message}", hint=error.hint) from error
+    return config
+
+
+def _completed(config: ClusterConfig) -> ClusterConfig:
+    """With what follows from the data centers, where a person left it out."""
+    centers = [spec.dc for spec in config.nodes]
+    if not any(centers):
+        return config
+    replicas, quorum = config.replicas or usual_replicas(centers), config.quorum
+    if (quorum.n, quorum.r, quorum.w) == (3, 2, 2):
+        n = sum(replicas.values())
+        quorum = QuorumConfig(n, majority(n), majority(n), quorum.mode)
+    return msgspec.structs.replace(config, replicas=replicas, quorum=quorum)
+
+
+def load_config(path: Path) -> ClusterConfig:
+    """Read a `.toml` or `.json` configuration file. Raises `ConfigError`."""
+    try:
+        text = path.read_bytes()
+    except OSError as error:
+        raise ConfigError(f"cannot read {path}: {error.strerror}") from error
+    return parse_config(text, toml=path.suffix.lower() != ".json", source=str(path))
+
+
+def encode_config(config: ClusterConfig) -> bytes:
+    """The JSON document that `load_config` reads back."""
+    return msgspec.json.format(msgspec.json.encode(config), indent=2)

@@ -1,0 +1,132 @@
+"""What is wrong with a request before anything is done about it, in one place.
+
+A failure from here is definite: nothing was stored.
+"""
+
+from __future__ import annotations
+
+from kvctl_node.config import QuorumMode
+from kvctl_node.config.data_centers import Level
+from kvctl_node.coordinator.base import CoordinatingNode
+from kvctl_node.coordinator.in_flight import RequestsInFlight
+from kvctl_node.errors import FailureKind
+from kvctl_node.ports import Instant
+from kvctl_node.protocol.client_messages import (
+    ClientGet,
+    ClientPut,
+    ClientScan,
+    Failed,
+    PutKind,
+    RepairMode,
+)
+
+AnyRequest = ClientPut | ClientGet | ClientScan
+
+
+class RequestChecks:
+    """The reason to refuse a request, or None: by load, limits, clock and quorum."""
+
+    def __init__(self, here: CoordinatingNode, in_flight: RequestsInFlight) -> None:
+        self._here = here
+        self._in_flight = in_flight
+        self._least = int(min(Level)) if here.ring.centers else 0
+        """Of R and W: levels make sense only with several data centers."""
+
+    def refusal(self, request: AnyRequest, now: Instant) -> Failed | None:
+        """Check a put, a get, or one page of a scan. HOT PATH."""
+        here, limits = self._here, self._here.limits
+        if self._in_flight.unanswered >= self._in_flight.unanswered_max:
+            return _overloaded(request, here.name, self._in_flight.unanswered)
+        if type(request) is ClientPut:  # `isinstance` takes several times as long with a struct
+            letter, wanted = "W", request.w
+            if request.kind not in _PUT_KINDS:
+                return _invalid(request, f"unknown put kind {request.kind}")
+            # What is restored is all versions of a key together.
+            is_record = request.kind == _RESTORE
+            bytes_max = limits.record_bytes_max if is_record else limits.value_bytes_max
+            if request.value is not None and len(request.value) > bytes_max:
+                return _too_large(request, "value", len(request.value), bytes_max)
+            if request.started_ms - now.wall_ms > here.timing.clock_skew_ms:
+                return _too_early(request, now)
+        else:
+            letter, wanted = "R", request.r
+            if type(request) is ClientGet and request.repair not in _REPAIR_MODES:
+                return _invalid(request, f"unknown read repair mode {request.repair}")
+        if now.wall_ms > request.deadline_ms:
+            return too_late(request, now)
+        if type(request) is not ClientScan:
+            if not 0 < len(request.key) <= limits.key_bytes_max:
+                return _wrong_key(request, limits.key_bytes_max)
+            if request.mode not in _MODES:
+                return _invalid(request, f"unknown quorum mode {request.mode}")
+        n = here.quorum.n
+        if not self._least <= wanted <= n:
+            return _invalid(request, f"{letter} must be between 1 and N={n}, not {wanted}")
+        return None
+
+
+def _overloaded(request: AnyRequest, name: str, in_flight: int) -> Failed:
+    return Failed(
+        request.id,
+        FailureKind.OVERLOADED,
+        f"{name} is overloaded: {in_flight} requests are already in flight",
+        "reduce the request rate, or try another node",
+    )
+
+
+def _invalid(request: AnyRequest, message: str) -> Failed:
+    return Failed(request.id, FailureKind.INVALID, message)
+
+
+def too_late(request: AnyRequest, now: Instant) -> Failed:
+    """After the deadline nobody waits for the answer, and a retry may be under way. Acting now
+    could undo newer writes."""
+    late_ms = now.wall_ms - request.deadline_ms
+    return Failed(
+        request.id,
+        FailureKind.UNAVAILABLE,
+        f"the request arrived {late_ms} ms after its deadline and was not executed",
+        "retry; the node may have stalled, or the client and node clocks may differ",
+        now.wall_ms,
+    )
+
+
+def _too_early(request: ClientPut, now: Instant) -> Failed:
+    """If the client's clock is ahead, the request could be carried out long after the client gave
+    up."""
+    ahead_ms = request.started_ms - now.wall_ms
+    return Failed(
+        request.id,
+        FailureKind.UNAVAILABLE,
+        f"the client's clock is {ahead_ms} ms ahead of the cluster's; the request was not executed",
+        "correct the clock on the client machine",
+        now.wall_ms,
+    )
+
+
+def _wrong_key(request: ClientPut | ClientGet, bytes_max: int) -> Failed:
+    if not request.key:
+        return _invalid(request, "the key must not be empty")
+    return _too_large(request, "key", len(request.key), bytes_max)
+
+
+def _too_large(
+    request: ClientPut | ClientGet, what: str, size_bytes: int, bytes_max: int
+) -> Failed:
+    hints = {
+        "key": "use a shorter key, such as a hash of the original",
+        "value": "split the value across several keys, or create a cluster with a higher "
+        "limits.value_bytes_max",
+    }
+    return Failed(
+        request.id,
+        FailureKind.TOO_LARGE,
+        f"the {what} is too large: {size_bytes} bytes (the limit is {bytes_max})",
+        hints[what],
+    )
+
+
+_RESTORE = int(PutKind.RESTORE)
+_PUT_KINDS = frozenset(int(kind) for kind in PutKind)
+_REPAIR_MODES = frozenset(int(mode) for mode in RepairMode)
+_MODES = frozenset(int(mode) for mode in QuorumMode)

@@ -1,0 +1,108 @@
+"""A node's snapshot of itself: the one source of what status, metrics and the dashboard show.
+
+Facts the core knows stand here; other parts and the runtime fill in what only they can see.
+
+`belief_row` is one row of the belief matrix: what this node thinks of each member. It collects what
+gossip, the failure detector and the node's own identity say, for people and for `kvctl wait`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from kvctl_node.membership.failure_detector import Belief
+from kvctl_node.membership.member import Member, member_id
+from kvctl_node.membership.service import Membership
+from kvctl_node.ports import Instant
+from kvctl_node.protocol.status import MemberBelief, NodeSnapshot, PeerSnapshot, QuorumSnapshot
+from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
+from kvctl_node.replication.replica.local_replica import Replica
+from kvctl_node.topology.active import QuorumDefaults, RingInForce
+
+
+def belief_row(membership: Membership, now: Instant) -> dict[str, MemberBelief]:
+    """What the node thinks of each member, itself and those that left included."""
+    gossip, detector = membership.gossip, membership.detector
+    own = gossip.own
+    row: dict[str, MemberBelief] = {
+        own.name: MemberBelief(
+            state=Belief.UP.value,
+            generation=own.generation,
+            heartbeat=own.heartbeat,
+            uuid=own.storage_uuid,
+        )
+    }
+    for name in sorted(detector.watched):
+        watch = detector.watched[name]
+        member = gossip.members.get(member_id(name)) or Member(member_id(name))
+        row[name] = MemberBelief(
+            state=watch.belief.value,
+            generation=member.generation,
+            heartbeat=member.heartbeat,
+            age_ms=max(0, int((now.monotonic_s - watch.fresh_s) * 1000)),
+            phi=max(0.0, round(watch.phi.phi(now.monotonic_s), 3)),
+            uuid=member.storage_uuid,
+            observers=tuple(detector.observers_of(name)),
+        )
+    for name, generation in sorted(detector.left.items()):
+        row[name] = MemberBelief(state=Belief.LEFT.value, generation=generation)
+    return row
+
+
+def snapshot_of(
+    ring: RingInForce,
+    quorum: QuorumDefaults,
+    membership: Membership,
+    replica: Replica,
+    handoff: HintedHandoff,
+    now: Instant,
+    *,
+    in_flight: int,
+    stale_requests: int,
+) -> NodeSnapshot:
+    """The node's identity, ring, quorum, peers and storage figures."""
+    identity, storage, liveness = replica.identity, replica.storage, membership.liveness
+    stats = storage.stats()
+    return NodeSnapshot(
+        name=ring.name,
+        pid=identity.pid,
+        nonce=identity.nonce,
+        storage_uuid=identity.storage_uuid,
+        generation=identity.generation,
+        actor_epoch=identity.actor_epoch,
+        state=_state_of(replica),
+        share=len(ring.map.partitions_of(ring.name)) / (ring.map.n * ring.map.partitions),
+        ring_epoch=ring.map.epoch,
+        ring_hash=ring.map.hash.hex(),
+        quorum=QuorumSnapshot(quorum.n, quorum.r, quorum.w, quorum.config.mode),
+        replicas=dict(Counter(ring.centers[name] for name in ring.map.owners[0]))
+        if ring.centers
+        else {},
+        peers={
+            peer: PeerSnapshot(
+                reachable=peer in liveness.reachable, heard_ms=liveness.heard_ms(peer, now)
+            )
+            for peer in liveness.peers
+        },
+        keys=replica.merkle.key_estimate(range(ring.map.partitions), stats.keys_estimate),
+        hints=handoff.count,
+        conflicts=len(replica.conflicted),
+        conflicts_of=replica.conflicts.by_owners(ring.map),
+        in_flight=in_flight,
+        stale_requests=stale_requests,
+        clock_correction_ms=membership.clock.correction_ms,
+        accepts_writes=storage.accepts_writes(),
+        storage=stats,
+    )
+
+
+def _state_of(replica: Replica) -> str:
+    """`ok`, or the one thing an operator has to know first."""
+    stats = replica.storage.stats()
+    if stats.corrupt_sstables:
+        return "corrupt"
+    if replica.unproven:
+        return "rebuilding"
+    if not replica.storage.accepts_writes():
+        return "read-only"
+    return "ok"

@@ -1,0 +1,155 @@
+"""What an operator may ask of anti-entropy: compare, repair, and how far that has come.
+
+A comparison descends the Merkle tree by itself. A person can descend it, too, step by step: ask
+both nodes of a pair for the hashes of the same level, compare the answers, and continue with the
+children that differ, down to the keys of a leaf. Nothing is changed by that, and the size of an
+answer is bounded.
+"""
+
+from __future__ import annotations
+
+from kvctl_node.causality.causal_context import fold_dot, fold_version
+from kvctl_node.causality.dvvset import decode_object
+from kvctl_node.errors import CorruptRecordError, InvalidRequestError
+from kvctl_node.ports import Instant, Record
+from kvctl_node.ports.admin_commands import AdminCommands
+from kvctl_node.protocol.admin_messages import (
+    MERKLE,
+    MERKLE_HASHES,
+    MERKLE_KEYS,
+    MERKLE_ROOTS,
+    REPAIR,
+    REPAIR_STATUS,
+    CompareRequest,
+    CompareStarted,
+    ComparisonsAnswer,
+    HashesAnswer,
+    HashesRequest,
+    KeyRow,
+    KeysAnswer,
+    KeysRequest,
+    NoArguments,
+    RepairRequest,
+    RepairStarted,
+    RootsAnswer,
+    SessionsRequest,
+)
+from kvctl_node.replication.anti_entropy.exchange_plan import CompareMode
+from kvctl_node.replication.anti_entropy.key_listing import list_keys
+from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel, PairTree
+from kvctl_node.replication.anti_entropy.scheduler import AntiEntropy
+from kvctl_node.replication.replica.local_replica import Replica
+from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION
+from kvctl_node.topology.active import RingInForce
+
+PARENTS_MAX = 64
+"""Parents one question may name: their children's hashes are at most 64 KiB."""
+
+
+class AntiEntropyCommands:
+    """Answers all commands about comparisons and their trees."""
+
+    def __init__(self, schedule: AntiEntropy, ring: RingInForce, replica: Replica) -> None:
+        self._schedule = schedule
+        self._ring = ring
+        self._replica = replica
+
+    def register(self, admin: AdminCommands) -> None:
+        """Offer all of them."""
+        admin.register(REPAIR, self.on_repair_command)
+        admin.register(MERKLE, self.on_merkle_command)
+        admin.register(REPAIR_STATUS, self.on_status_command)
+        admin.register(MERKLE_ROOTS, self.on_roots_command)
+        admin.register(MERKLE_HASHES, self.on_hashes_command)
+        admin.register(MERKLE_KEYS, self.on_keys_command)
+
+    def on_repair_command(self, arguments: RepairRequest, now: Instant) -> RepairStarted:
+        """Start to repair. Raises `InvalidRequestError` for names that are no peers."""
+        if arguments.peers is None:
+            peers = [
+                peer for peer in self._ring.peers() if self._schedule.pair_with(peer).partitions
+            ]
+        else:
+            peers = [self._peer_named(one) for one in arguments.peers]
+        return RepairStarted(
+            {peer: self._schedule.command(peer, CompareMode.REPAIR, now) for peer in peers}
+        )
+
+    def on_merkle_command(self, arguments: CompareRequest, now: Instant) -> CompareStarted:
+        """Start to compare. Raises `InvalidRequestError` where there is nothing to compare."""
+        peer, partition = self._peer_named(arguments.peer), arguments.partition
+        if partition is not None and partition not in self._schedule.pair_with(peer).partitions:
+            raise InvalidRequestError(
+                f"{self._ring.name} and {peer} are not both replicas of range {partition}",
+                hint="run `kvctl where KEY` to see a key's token range and replicas",
+            )
+        return CompareStarted(self._schedule.command(peer, CompareMode.READ_ONLY, now, partition))
+
+    def on_status_command(self, arguments: SessionsRequest, now: Instant) -> ComparisonsAnswer:
+        """How far comparisons have come."""
+        rows = self._schedule.rows(arguments.sessions)
+        return ComparisonsAnswer(pairs=rows, rebuilding=self._schedule.filling.loss)
+
+    def on_roots_command(self, arguments: NoArguments, now: Instant) -> RootsAnswer:
+        """The root of the tree shared with each peer."""
+        roots = {}
+        for peer in self._ring.peers():
+            pair = self._schedule.pair_with(peer)
+            usable = pair.ready and not pair.damaged
+            roots[peer] = pair.root().hex() if usable else None
+        return RootsAnswer(roots=roots, rebuilding=self._schedule.filling.loss)
+
+    def on_hashes_command(self, arguments: HashesRequest, now: Instant) -> HashesAnswer:
+        """The hashes of a level, below some parents. Raises `InvalidRequestError`."""
+        pair = self._pair_named(arguments.peer)
+        if arguments.level not in tuple(MerkleLevel):
+            raise InvalidRequestError(f"invalid Merkle tree level {arguments.level}")
+        if len(arguments.parents) > PARENTS_MAX:
+            raise InvalidRequestError(
+                f"too many parent hashes requested (the limit is {PARENTS_MAX})"
+            )
+        if not pair.ready:
+            return HashesAnswer(ready=False)
+        level = MerkleLevel(arguments.level)
+        return HashesAnswer(
+            ready=True,
+            children=tuple(pair.children(level, arguments.parents)),
+            hashes=pair.hashes(level, arguments.parents).hex(),
+        )
+
+    def on_keys_command(self, arguments: KeysRequest, now: Instant) -> KeysAnswer:
+        """What this node holds in a leaf. Raises `InvalidRequestError`, also if it is damaged."""
+        pair = self._pair_named(arguments.peer)
+        partition, leaf = divmod(arguments.leaf, LEAVES_PER_PARTITION)
+        if partition not in pair.partitions:
+            raise InvalidRequestError(f"the two nodes are not both replicas of range {partition}")
+        try:
+            held, end = list_keys(self._replica.storage, partition, 1 << leaf, arguments.start)
+        except CorruptRecordError as error:
+            raise InvalidRequestError(
+                f"cannot read range {partition}: {error.message}",
+                hint="run `kvctl repair` to restore it from the other replicas",
+            ) from error
+        keys = tuple(_described(key, record) for key, record in held.items())
+        return KeysAnswer(keys=keys, next=end)
+
+    def _pair_named(self, peer: str) -> PairTree:
+        return self._schedule.pair_with(self._peer_named(peer))
+
+    def _peer_named(self, name: str) -> str:
+        if name not in self._ring.peers():
+            known = ", ".join(self._ring.peers())
+            raise InvalidRequestError(
+                f"{name!r} is not a peer of {self._ring.name}", hint=f"use one of: {known}"
+            )
+        return name
+
+
+def _described(key: bytes, record: Record) -> KeyRow:
+    stored = decode_object(record.content)
+    return KeyRow(
+        key=key,
+        digest=record.digest.hex(),
+        clock=tuple(fold_version(stored.context)),
+        dots=tuple(fold_dot(one.dot, stored.context) for one in stored.siblings),
+    )

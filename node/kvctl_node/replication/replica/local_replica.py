@@ -1,0 +1,394 @@
+"""A node's own copies: reading them, merging into them, and minting new versions.
+
+Everything here happens inside one turn of the loop and becomes durable with the turn's commit,
+before any message that speaks of it leaves the node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+import msgspec
+
+from kvctl_node.causality.causal_context import CausalContext, Dot
+from kvctl_node.causality.dvvset import (
+    EMPTY_OBJECT,
+    Sibling,
+    StoredObject,
+    decode_object,
+    digest_of,
+    encode_object,
+    end_with_their_requests,
+    merge_objects,
+    put_version,
+)
+from kvctl_node.causality.idempotency import (
+    HARD_CAP_FACTOR,
+    PER_CLIENT,
+    Applied,
+    RecentRequests,
+    decode_recent,
+    encode_recent,
+    fingerprint_of,
+    mentions,
+)
+from kvctl_node.causality.pruning import truncate_context
+from kvctl_node.config import LimitsConfig, TimingConfig
+from kvctl_node.errors import CorruptRecordError, OverloadedError
+from kvctl_node.membership.identity import NodeIdentity
+from kvctl_node.ports import Record, StorageEngine
+from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.client_messages import ClientPut
+from kvctl_node.protocol.peer_messages import ObjectPut
+from kvctl_node.replication.replica.conflicts import Conflicts
+from kvctl_node.replication.replica.merkle_tree import MerkleTree
+from kvctl_node.replication.replica.reap_watermark import note_full_clock
+from kvctl_node.replication.replica.stability import SharedCopies
+from kvctl_node.replication.replica.unverified_keys import DoubtedCopies
+from kvctl_node.ring.partitioner import PlacedKeys
+from kvctl_node.topology.active import RingInForce
+
+NO_COPY: Final = Record(b"", b"")
+"""Stands for a copy that is not there."""
+
+
+class Minted(msgspec.Struct, frozen=True, gc=False):
+    """A new version, stored locally and ready to be replicated."""
+
+    record: Record
+    dot: Dot
+    versions: int
+    """`StoredObject.versions_left` of the record."""
+    answer: CausalContext
+    """What the client may be told it has seen: what its put superseded, and the new dot."""
+    base: Record = NO_COPY
+    """The copy it was built on. A replica that holds the same has nothing to merge."""
+    may_shrink: bool = False
+    """Whether something of the record may be forgotten once all primaries hold it."""
+
+
+class Replica:
+    """The copies this node holds."""
+
+    def __init__(
+        self,
+        ring: RingInForce,
+        storage: StorageEngine,
+        identity: NodeIdentity,
+        limits: LimitsConfig,
+        timing: TimingConfig,
+        outbox: Outbox,
+        merkle: MerkleTree,
+    ) -> None:
+        self._ring = ring
+        self.storage = storage
+        self.merkle = merkle
+        """Told of every change of a copy, in the turn that makes it."""
+        self.unproven: set[int] = set()
+        """Partitions, owned or gained, of which nothing here counts in reads after a loss
+        (`kvctl_node.replication.bootstrap.rebuild`)."""
+        self.gaining: set[int] = set()
+        """Partitions that are only being filled
+        (`kvctl_node.replication.bootstrap.rebuild`)."""
+        self.doubted = DoubtedCopies(storage)
+        """Keys whose copy replaced a damaged one and proves nothing yet."""
+        self.identity = identity
+        self.limits = limits
+        self._timing = timing
+        self._outbox = outbox
+        self.shared = SharedCopies()
+        """What all primaries were seen to hold."""
+        self.conflicts = Conflicts(storage, merkle.partitions, outbox)
+        self.conflicted = self.conflicts.keys
+        self._first_stamp_ms = 0
+        """When this process first minted a version. Older ones may be of an earlier life."""
+
+    def witness(self, partition: int, key: bytes) -> tuple[Record | None, bool]:
+        """The copy, and whether it, or its absence, counts toward R. HOT PATH.
+
+        A damaged copy does not, nor does one in doubt. Only an owner's missing copy says that a key
+        does not exist.
+        """
+        try:
+            record = self.storage.get(partition, key)
+        except CorruptRecordError:
+            if partition not in self.merkle.damaged:
+                self.merkle.on_lost(partition)  # which is how anti-entropy learns of it
+            return None, False
+        if record is None and not self._ring.owns(partition):
+            return None, False
+        is_filled = partition not in self.unproven and partition not in self.gaining
+        return record, is_filled and key not in self.doubted.keys
+
+    @property
+    def all_authoritative(self) -> bool:
+        """Whether every copy here, and every missing one, is authoritative.
+
+        Partitions that are being gained are left out: nobody reads them here until they are whole.
+        """
+        return not (self.unproven or self.doubted.keys)
+
+    def partitions_in_doubt(self) -> set[int]:
+        """Those of which something may be missing here after a loss: all of it, or single keys."""
+        return self.unproven.union(map(self._ring.map.partition_of, self.doubted.keys))
+
+    def readable(self, partition: int, key: bytes) -> Record | None:
+        """The copy, or None if there is none or it is damaged: a repair treats both the same."""
+        try:
+            return self.storage.get(partition, key)
+        except CorruptRecordError:
+            return None
+
+    def apply(self, partition: int, key: bytes, content: bytes, recent: bytes) -> Record:
+        """Merge another replica's object into the copy; returns the copy as it is now.
+
+        Raises `ProtocolError` on bytes that are no object.
+        """
+        local = self.read_or_lose(partition, key)
+        return self.merge_into(local, partition, (key, content, recent, b"", 0))
+
+    def merge_into(self, local: Record | None, partition: int, put: ObjectPut) -> Record:
+        """`apply`, for a caller that has just read the copy: `local`. HOT PATH.
+
+        A copy whose digest is the put's `base` is in the very state that the coordinator started
+        from, so the put's result is taken as it is; and so are the requests it remembers, if theirs
+        is `base_recent`.
+        """
+        key, content, recent, base, base_recent = put
+        if local is None:
+            decode_recent(recent)
+            merged, record = decode_object(content), Record(content, digest_of(content), recent)
+        else:
+            merged = decode_object(content)
+            if local.digest != base and local.content != content:
+                requests = self._union_of(local.recent, recent)
+                merged = merge_objects(decode_object(local.content), merged, requests.applied)
+                content = encode_object(merged)
+            if base_recent and fingerprint_of(local.recent) == base_recent:
+                decode_recent(recent)
+            else:
+                recent = self._merge_recent(local.recent, recent)
+            if content == local.content and recent == local.recent:
+                return local
+            record = Record(content, digest_of(content), recent, local.my_actor, local.hints)
+        self.store(partition, key, local, record, merged)
+        return record
+
+    def overwrite(self, partition: int, put: ClientPut, stamp_ms: int) -> Minted | None:
+        """`mint` a version that supersedes all that the copy has seen.
+
+        None if the other replicas have to be asked first: the copy proves nothing, or the request
+        may have been applied to it already.
+        """
+        local, counts = self.witness(partition, put.key)
+        if not counts or (local is not None and mentions(local.recent, put.client, put.sequence)):
+            return None
+        return self._mint_on(local, partition, put, None, stamp_ms)
+
+    def mint(
+        self, partition: int, put: ClientPut, seen: CausalContext | None, stamp_ms: int
+    ) -> Minted:
+        """Store a put as a new version of the copy, which supersedes what `seen` covers.
+
+        `seen` None: everything the copy has seen. Raises `OverloadedError` (nothing stored) if the
+        key would have too many siblings, or too large ones.
+        """
+        return self._mint_on(self.read_or_lose(partition, put.key), partition, put, seen, stamp_ms)
+
+    def _mint_on(
+        self,
+        local: Record | None,
+        partition: int,
+        put: ClientPut,
+        seen: CausalContext | None,
+        stamp_ms: int,
+    ) -> Minted:
+        key, base = put.key, local or NO_COPY
+        stored = EMPTY_OBJECT if local is None else decode_object(local.content)
+        actor = self.identity.actor_of(base.my_actor)
+        minted, write = put_version(
+            stored,
+            put.value,
+            actor=actor,
+            seen=stored.context if seen is None else seen,
+            stamp_ms=stamp_ms,
+            request=(put.client, put.sequence),
+            attempt=put.attempt,
+        )
+        if len(minted.siblings) > 1:
+            minted = end_with_their_requests(minted, decode_recent(base.recent).applied)
+        if len(minted.siblings) > 1:
+            self._check_limits(len(minted.siblings), len(encode_object(minted)))
+        if len(minted.context.vector) > self.limits.clock_entries:
+            minted = self._truncate(key, minted, actor, base.digest)
+        if seen is None or seen is stored.context:
+            answer = minted.context
+        else:
+            answer = seen.with_dot(write.actor, write.counter, stamp_ms)
+        return self.store_minted(partition, key, local, minted, write, stamp_ms, answer)
+
+    def _check_limits(self, siblings: int, size_bytes: int) -> None:
+        """Raises `OverloadedError` for a record of too many siblings, or of too large ones."""
+        limits = self.limits
+        if siblings <= limits.siblings_max and size_bytes <= limits.record_bytes_max:
+            return
+        hint = "run `kvctl resolve KEY` to review and resolve the siblings, then retry"
+        if siblings > limits.siblings_max:
+            raise OverloadedError(
+                f"too many siblings: the key already has {siblings - 1}", hint=hint
+            )
+        raise OverloadedError(
+            f"the key's {siblings} siblings would total {size_bytes} bytes (the limit is "
+            f"{limits.record_bytes_max})",
+            hint=hint,
+        )
+
+    def store_minted(
+        self,
+        partition: int,
+        key: bytes,
+        local: Record | None,
+        minted: StoredObject,
+        write: Sibling,
+        stamp_ms: int,
+        answer: CausalContext,
+    ) -> Minted:
+        """Put an object in the place of the copy `local`, and remember the request of its new
+        version, `write`."""
+        base, content = local or NO_COPY, encode_object(minted)
+        remembered = self._remember(key, base.recent, write, stamp_ms)
+        recent = encode_recent(remembered)
+        record = Record(content, digest_of(content), recent, write.actor, base.hints)
+        self.store(partition, key, local, record, minted)
+        may_shrink = (
+            len(remembered.applied) >= PER_CLIENT
+            or len(minted.context.vector) >= self.limits.clock_entries
+        )
+        return Minted(record, write.dot, minted.versions_left, answer, base, may_shrink)
+
+    def _remember(self, key: bytes, recent: bytes, write: Sibling, stamp_ms: int) -> RecentRequests:
+        """The requests of a copy with one more, and without those that may be forgotten."""
+        before, entries_max = decode_recent(recent), self.limits.recent_requests_max
+        self._first_stamp_ms = self._first_stamp_ms or stamp_ms
+        if len(before.applied) >= HARD_CAP_FACTOR * entries_max:
+            before = before.after_restart(
+                self._ring.name, started_ms=self._first_stamp_ms, entries_max=entries_max
+            )
+        applied = (
+            stamp_ms,
+            write.client,
+            write.sequence,
+            write.actor,
+            write.counter,
+            write.attempt,
+            write.basis,
+        )
+        settled: Collection[Applied] = ()
+        if len(before.applied) >= PER_CLIENT:
+            settled = self.shared.settled_requests(key, recent, before)
+        remembered = before.with_request(
+            applied,
+            entries_max=entries_max,
+            retry_window_ms=self._timing.retry_window_ms,
+            settled=settled,
+        )
+        if settled is not before.applied and len(remembered.applied) <= len(before.applied):
+            self._tell_forgotten(key, {*before.applied}.difference(remembered.applied, settled))
+        return remembered
+
+    def _tell_forgotten(self, key: bytes, forgotten: Collection[Applied]) -> None:
+        """Requests went, though a copy may be left that does not know them."""
+        if forgotten:
+            self._outbox.record(
+                "requests_forgotten", key=key.decode("utf-8", "replace"), count=len(forgotten)
+            )
+
+    def store(
+        self, partition: int, key: bytes, local: Record | None, record: Record, stored: StoredObject
+    ) -> None:
+        """Put a record, whose content is `stored`, in the place of the copy `local`. HOT PATH."""
+        if len(stored.context.vector) >= self.limits.clock_entries:
+            note_full_clock(self.storage, stored.context)
+        if len(stored.siblings) > 1 or self.conflicted:
+            self.conflicts.note(key, stored)
+        self.storage.put(partition, key, record)
+        self.merkle.on_change(partition, key, local, record)
+
+    def store_new(
+        self, placed: PlacedKeys, records: Sequence[Record], objects: Sequence[StoredObject]
+    ) -> None:
+        """`store` for different keys of which nothing is here. HOT PATH."""
+        entries_max, conflicted = self.limits.clock_entries, self.conflicted
+        for key, stored in zip(placed.keys, objects, strict=True):
+            if len(stored.context.vector) >= entries_max:
+                note_full_clock(self.storage, stored.context)
+            if len(stored.siblings) > 1 or conflicted:
+                self.conflicts.note(key, stored)
+        self.storage.put_new(placed, records)
+        self.merkle.on_new(placed, records)
+
+    def adopt(
+        self, partition: int, key: bytes, merged: StoredObject, recent: RecentRequests
+    ) -> Record:
+        """Merge what a quorum was found to hold, so that it can be replicated from here."""
+        return self.apply(partition, key, encode_object(merged), encode_recent(recent))
+
+    def forget(self, partition: int, key: bytes) -> None:
+        """Drop the copy. If it minted dots in the current epoch, a new epoch begins first."""
+        record = self.read_or_lose(partition, key)
+        if record is not None and record.my_actor == self.identity.actor:
+            self.identity.raise_actor_epoch(self.storage)
+        self.conflicts.note(key, EMPTY_OBJECT)
+        if key in self.doubted:
+            self.doubted.settle([key])
+        self.storage.drop(partition, key)
+        self.merkle.on_change(partition, key, record, None)
+
+    def read_or_lose(self, partition: int, key: bytes) -> Record | None:
+        """The copy; a damaged one is given up, under a new epoch, since its counters are gone.
+
+        What takes its place is doubted, since it may be older.
+        """
+        try:
+            return self.storage.get(partition, key)
+        except CorruptRecordError as error:
+            self.identity.raise_actor_epoch(self.storage)
+            self.merkle.on_lost(partition)
+            self.doubted.add(key)
+            if self.doubted.overflowed:
+                self.unproven.update(self._ring.map.partitions_of(self._ring.name))
+            self._outbox.record(
+                "copy_lost",
+                key=key.decode("utf-8", "replace"),
+                reason=error.message,
+                actor_epoch=self.identity.actor_epoch,
+            )
+            return None
+
+    def _union_of(self, ours: bytes, theirs: bytes) -> RecentRequests:
+        return decode_recent(ours).union(
+            decode_recent(theirs), entries_max=self.limits.recent_requests_max
+        )
+
+    def _merge_recent(self, ours: bytes, theirs: bytes) -> bytes:
+        if ours == theirs or not theirs:
+            return ours
+        return encode_recent(self._union_of(ours, theirs))
+
+    def _truncate(self, key: bytes, minted: StoredObject, actor: str, base: bytes) -> StoredObject:
+        shared_by_all = self.shared.is_everywhere(key, base)
+        shortened, dropped = truncate_context(
+            minted,
+            own_actor=actor,
+            entries_max=self.limits.clock_entries,
+            shared_by_all=shared_by_all,
+        )
+        if dropped:
+            self._outbox.record(
+                "clock_truncated",
+                key=key.decode("utf-8", "replace"),
+                dropped=[f"{name}:{counter}" for name, counter, _ in dropped],
+                forced=not shared_by_all,
+            )
+        return shortened

@@ -1,0 +1,299 @@
+"""One node as a process: opens everything, runs the loop, and closes everything.
+
+    python -m kvctl_node --directory CLUSTER_DIR --name n1 --nonce HEX
+                         [--cluster-id HEX] [--known-generation G] [--known-actor-epoch E]
+
+    CLUSTER_DIR/cluster.json        the cluster's configuration
+    CLUSTER_DIR/keys/               CURVE keys (`kvctl_node.runtime.curve_keys`)
+    CLUSTER_DIR/nodes/n1/           the node's data and logs (`kvctl_node.config.node_layout`)
+
+The nonce is part of every status. It tells this process from another one that gets the same pid
+later. The cluster id tells whose process it is, even if the directory was replaced since. The known
+generation and actor epoch are the highest that the cluster remembers for this name; a disk that
+knows lower ones was wiped, or restored from an old copy.
+
+A node that has to end writes the reason to stderr and to `exit.json`, in one sentence, and ends
+with an exit code for that kind of error. The next start removes `exit.json`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import errno
+import logging
+import os
+import random
+import sys
+import traceback
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from kvctl_node.config import ClusterConfig
+from kvctl_node.config.loader import load_config
+from kvctl_node.config.node_layout import (
+    EXIT_BUG,
+    EXIT_CONFIG,
+    EXIT_DATA_DIRECTORY,
+    EXIT_FILE,
+    EXIT_OPEN_FILES,
+    EXIT_PORT_TAKEN,
+    EXIT_ROOM_FILE,
+    EXIT_STORAGE,
+    ExitRecord,
+    node_home,
+)
+from kvctl_node.core.node import Node
+from kvctl_node.errors import (
+    ConfigError,
+    CorruptRecordError,
+    DataDirectoryError,
+    DataFormatError,
+    DirectoryGoneError,
+    OpenFilesError,
+    StorageError,
+    StorageFullError,
+    StoreError,
+)
+from kvctl_node.membership.identity import NodeIdentity, open_identity
+from kvctl_node.runtime.boot_id import read_boot_id
+from kvctl_node.runtime.directory_watch import DirectoryWatch
+from kvctl_node.runtime.event_loop import EventLoop
+from kvctl_node.runtime.faults.fault_control import FaultControl
+from kvctl_node.runtime.faults.host_faults import MachineFaults, SystemClock
+from kvctl_node.runtime.faults.link_faults import LinkFaults
+from kvctl_node.runtime.fd_limits import check_hard_limit, node_files, raise_soft_limit
+from kvctl_node.runtime.logs.event_log import EventLog
+from kvctl_node.runtime.logs.node_log import close_node_log, open_node_log
+from kvctl_node.runtime.logs.span_file import SpanFile
+from kvctl_node.runtime.stop_signal import StopSignal
+from kvctl_node.runtime.transport.curve_sockets import PortTakenError
+from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
+from kvctl_node.storage.crash_points import CrashPoint
+from kvctl_node.storage.disk.free_space import free_disk_bytes
+from kvctl_node.storage.engine import SqliteStorageEngine
+from kvctl_node.topology.initial import founding_uuid
+
+EXIT_ROOM_BYTES = 4096
+_EXIT_CODES = (
+    (ConfigError, EXIT_CONFIG),
+    (OpenFilesError, EXIT_OPEN_FILES),
+    (DataDirectoryError, EXIT_DATA_DIRECTORY),
+    (PortTakenError, EXIT_PORT_TAKEN),
+)
+"""Any other expected error is one of the storage."""
+
+logger = logging.getLogger("kvctl_node.main")
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run a node until it is told to stop; returns the exit code."""
+    options = _parse(arguments)
+    try:
+        _serve(options)
+    except StoreError as error:
+        return _report(options, error, _exit_code(error))
+    except Exception as error:  # noqa: BLE001
+        # The top of the process: a bug leaves its trace, and a sentence like everything else.
+        traceback.print_exception(error)
+        bug = StoreError(
+            f"{options.name} exited with an internal error: {type(error).__name__}: {error}",
+            hint="see the node's stderr for the traceback",
+        )
+        return _report(options, bug, EXIT_BUG)
+    return 0
+
+
+def _serve(options: argparse.Namespace) -> None:
+    """Open everything, run the loop, and close everything in reverse order."""
+    config = load_config(options.directory / "cluster.json")
+    config.node(options.name)
+    if options.cluster_id not in ("", config.cluster_id):
+        raise ConfigError(
+            f"{options.directory} contains a different cluster from the one that {options.name} "
+            "was started for"
+        )
+    needed = node_files(config).total
+    check_hard_limit(needed, options.name)
+    raise_soft_limit(needed)
+    home = node_home(options.directory, options.name)
+    clock = SystemClock()
+    with ExitStack() as resources:
+        stop = resources.enter_context(StopSignal())
+        machine = MachineFaults(clock, partial(free_disk_bytes, home), tuple(CrashPoint))
+        storage = SqliteStorageEngine.open(
+            home,
+            config.storage,
+            partitions=config.partitions,
+            free_bytes=machine.free_bytes,
+        )
+        machine.storage = storage
+        resources.callback(storage.close)
+        # Only now, holding the directory's lock, are the files in it ours to touch.
+        (home / EXIT_FILE).unlink(missing_ok=True)
+        _set_room_aside(home)
+        resources.callback(close_node_log, open_node_log(home))
+        faults = LinkFaults(options.name, random.Random())
+        transport = ZmqTransport(config, options.name, options.directory / "keys", clock, faults)
+        resources.callback(transport.close)
+        identity = _open_identity(options, config, storage)
+        node = Node(config, identity, storage, random.Random())
+        journal = EventLog(
+            home, node=identity.name, generation=identity.generation, publish=transport.publish
+        )
+        resources.callback(journal.close)
+        fault_control = FaultControl(faults, options.name, home, record=node.outbox.record)
+        fault_control.load()
+        fault_control.register(node.admin)
+        machine.register(node.admin)
+        resources.callback(fault_control.close)
+        links = transport.links
+        links.follow(node.parts.addresses)
+        watch = DirectoryWatch(storage.mark.check_in_place)
+        node.timers.of_process = (watch, fault_control, transport, links)
+        loop = EventLoop(node, storage, transport, journal, clock)
+        node.fill_in_runtime = loop.fill_in
+        if config.tracing.one_in:
+            spans = SpanFile(home, config.name)
+            resources.callback(spans.close)
+            node.observer.on_sampled = spans.write
+        logger.info(
+            "%s is serving requests (pid %d, generation %d)",
+            identity.name,
+            identity.pid,
+            identity.generation,
+        )
+        _run(options, loop, storage, stop)
+
+
+def _run(
+    options: argparse.Namespace, loop: EventLoop, storage: SqliteStorageEngine, stop: StopSignal
+) -> None:
+    """Run the loop; a storage failure is logged here, while the log is still open."""
+    try:
+        loop.run(stop)
+        storage.mark.check_in_place()  # before anything in it is closed
+    except DirectoryGoneError as error:
+        logger.critical("%s", error.message)
+        _tell(options, error.message, error.hint)
+        sys.stderr.flush()
+        # Nothing is closed: SQLite would delete its log by name, which may be another node's now.
+        os._exit(EXIT_DATA_DIRECTORY)
+    except StorageError as error:
+        logger.critical(
+            "storage failed; responses to uncommitted requests were not sent: %s", error.message
+        )
+        raise
+
+
+def _open_identity(
+    options: argparse.Namespace, config: ClusterConfig, storage: SqliteStorageEngine
+) -> NodeIdentity:
+    """Who this node is, from its disk and from what is remembered of it elsewhere."""
+    return open_identity(
+        storage,
+        cluster_id=config.cluster_id,
+        former_clusters=config.former_clusters,
+        name=options.name,
+        durability=config.storage.durability,
+        boot_id=read_boot_id(),
+        fresh_uuid=os.urandom(16).hex(),
+        founding_uuid=founding_uuid(config.cluster_id, options.name),
+        known_generation=options.known_generation,
+        known_actor_epoch=options.known_actor_epoch,
+        disk_doubt=storage.disk_doubt,
+        members_changed=config.members_changed,
+        nonce=options.nonce,
+        pid=os.getpid(),
+    )
+
+
+def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m kvctl_node", description="Run one node.")
+    parser.add_argument("--directory", type=Path, required=True, help="cluster directory")
+    parser.add_argument("--name", required=True, help="node name in cluster.json")
+    parser.add_argument("--nonce", required=True, help="unique ID of this process")
+    parser.add_argument("--cluster-id", default="", help="expected cluster ID")
+    for name in ("--version", "--protocol"):
+        parser.add_argument(name, help="version used by the launcher; read by later releases")
+    parser.add_argument("--known-generation", type=int, default=0)
+    parser.add_argument("--known-actor-epoch", type=int, default=0)
+    return parser.parse_args(arguments)
+
+
+def _exit_code(error: StoreError) -> int:
+    """The process's exit code for an expected error."""
+    return next((code for kind, code in _EXIT_CODES if isinstance(error, kind)), EXIT_STORAGE)
+
+
+def _way_out(name: str, error: StoreError) -> str:
+    """A hint for the error. The storage engine cannot give it, since it does not know the node."""
+    wipe = f"run `kvctl wipe {name}` to erase the node's data and rebuild it from its peers"
+    if isinstance(error, CorruptRecordError):
+        return wipe
+    if isinstance(error, DataFormatError):
+        return f"{error.hint}; if the file is corrupt, {wipe}"
+    return error.hint
+
+
+def _report(options: argparse.Namespace, error: StoreError, code: int) -> int:
+    """Write why the node ends, to stderr and to `exit.json`."""
+    # Whoever reads it may have several clusters, each with a node of this name.
+    tool = "kvctl"
+    hint = _way_out(options.name, error)
+    hint = hint.replace(f"`{tool} ", f"`{tool} -c {options.directory.name} ")
+    _tell(options, error.message, hint)
+    record = ExitRecord(
+        code=code,
+        kind=error.kind,
+        message=error.message,
+        hint=hint,
+        at_ms=SystemClock().now().wall_ms,
+        nonce=options.nonce,
+    )
+    home = node_home(options.directory, options.name)
+    if home.is_dir():
+        try:
+            _leave_note(home, msgspec.json.encode(record))
+        except OSError as failure:
+            _tell(options, f"cannot write {EXIT_FILE}: {failure.strerror}", "")
+    return code
+
+
+def _leave_note(home: Path, note: bytes) -> None:
+    """Write `exit.json`; on a full disk, into the room that was set aside for it."""
+    draft = home / f"{EXIT_FILE}.{os.getpid()}"
+    try:
+        draft.write_bytes(note)
+    except OSError:
+        draft.unlink(missing_ok=True)
+        draft = home / EXIT_ROOM_FILE
+        with draft.open("r+b") as room:
+            room.write(note.ljust(EXIT_ROOM_BYTES))
+    draft.replace(home / EXIT_FILE)
+
+
+def _set_room_aside(home: Path) -> None:
+    """Keep some bytes of the disk for the last words of a node that ends because it is full."""
+    room = home / EXIT_ROOM_FILE
+    try:
+        if not room.exists() or room.stat().st_size != EXIT_ROOM_BYTES:
+            room.write_bytes(bytes(EXIT_ROOM_BYTES))
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            raise
+        raise StorageFullError(
+            f"cannot write to {home}: the disk is full",
+            hint="free some disk space, then restart the node; no acknowledged writes were lost",
+        ) from error
+
+
+def _tell(options: argparse.Namespace, message: str, hint: str) -> None:
+    # stderr is a file, so on a full disk it cannot take the message that the disk is full.
+    with suppress(OSError):
+        print(f"node {options.name}: {message}", file=sys.stderr, flush=True)  # noqa: T201
+        if hint:
+            print(f"hint: {hint}", file=sys.stderr, flush=True)  # noqa: T201

@@ -1,0 +1,72 @@
+"""The hints of data formats 4 and 5, which held the object itself, in a table and in the log."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from zlib import crc32
+
+import msgspec
+
+from kvctl_node.causality.dvvset import decode_object, digest_of, encode_object, merge_objects
+from kvctl_node.causality.idempotency import decode_recent, encode_recent
+from kvctl_node.ports import Hint, HintQueues, Record
+from kvctl_node.storage.database import Database
+
+
+class OldHint(msgspec.Struct, array_like=True):
+    """A copy kept for `target`."""
+
+    target: str
+    partition: int
+    key: bytes
+    content: bytes
+    digest: bytes
+    recent: bytes
+    created_ms: int
+    counted: bool
+
+
+_decoder = msgspec.msgpack.Decoder(OldHint)
+
+Changes = dict[tuple[str, bytes], OldHint | None]
+"""What the log says of hints, by target and key; None: it was removed."""
+
+
+def all_hints(database: Database, changes: Changes) -> Iterator[OldHint]:
+    """All hints, one at a time, from the table `old_hints` and the log. Raises `sqlite3.Error`.
+
+    A damaged one is given up, as ever: another replica has what it held.
+    """
+    rows = database.execute("SELECT target, key, checksum, hint FROM old_hints")
+    for target, key, checksum, data in rows:
+        if (target, key) in changes:
+            continue
+        if isinstance(data, bytes) and crc32(data, crc32(key, crc32(target.encode()))) == checksum:
+            yield _decoder.decode(data)
+    yield from filter(None, changes.values())
+
+
+def with_hint(record: Record | None, old: OldHint, queues: HintQueues) -> Record:
+    """The record of the key, with a note in the place of the hint, and with what that held."""
+    if record is None:
+        record = Record(old.content, old.digest, old.recent)
+    elif record.content != old.content:
+        record = _merged(record, old)
+    size_bytes, since_ms = len(record.content), old.created_ms
+    number = queues.add(
+        old.target, old.partition, old.key, size_bytes=size_bytes, since_ms=since_ms
+    )
+    hint = Hint(old.target, number, since_ms, size_bytes, old.counted)
+    return msgspec.structs.replace(record, hints=(*record.hints, hint))
+
+
+def _merged(record: Record, old: OldHint) -> Record:
+    ours, theirs = decode_recent(record.recent), decode_recent(old.recent)
+    requests = ours.union(theirs, entries_max=len(ours.applied) + len(theirs.applied))
+    merged = merge_objects(
+        decode_object(record.content), decode_object(old.content), requests.applied
+    )
+    content = encode_object(merged)
+    return msgspec.structs.replace(
+        record, content=content, digest=digest_of(content), recent=encode_recent(requests)
+    )

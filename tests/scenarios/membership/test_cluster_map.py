@@ -1,0 +1,56 @@
+"""The cluster map on real nodes: kept on disk, agreed upon, and read before a new disk serves."""
+
+from __future__ import annotations
+
+import msgspec
+
+from kvctl.sim.cluster import VirtualCluster
+from kvctl_node.errors import FailureKind
+from kvctl_node.protocol.client_messages import Failed, PutDone
+from tests.scenarios.membership.test_rebalance import newest
+from tests.scenarios.repair.helpers import wipe
+from tests.scenarios.responses import failure_of
+
+
+def agree(cluster: VirtualCluster, epoch: int) -> bool:
+    """Whether all running nodes act by the same map of that epoch."""
+    acting = [cluster.node(name).parts.agreement.chain.in_force for name in cluster.running()]
+    return all(one is not None and one == acting[0] and one.epoch == epoch for one in acting)
+
+
+def test_a_new_disk_is_voted_in_and_the_ring_stays_as_it_is(cluster):
+    ring = cluster.ring
+    old = cluster.node("n2").identity.storage_uuid
+    wipe(cluster, "n2")
+    new = cluster.node("n2").identity.storage_uuid
+    assert cluster.run_until(lambda: agree(cluster, 2), 20)
+    assert newest(cluster, "n1").lists("n2", new)
+    assert newest(cluster, "n1").removed == (old,)
+    assert {cluster.node(name).parts.ring.map for name in cluster.running()} == {ring}
+    assert cluster.node("n2").ring_epoch == 1
+
+
+def test_the_map_outlives_a_restart_of_everybody(cluster):
+    wipe(cluster, "n3")
+    assert cluster.run_until(lambda: agree(cluster, 2), 20)
+    for name in cluster.running():
+        cluster.kill(name)
+    for name in cluster.hosts:
+        cluster.start(name)
+    cluster.run_for(0.1)
+    assert agree(cluster, 2)
+
+
+def test_once_members_have_changed_a_new_disk_serves_nothing_before_it_knows_the_map(cluster):
+    cluster.config = msgspec.structs.replace(cluster.config, members_changed=True)
+    cluster.kill("n3")
+    wipe(cluster, "n2")
+    cluster.run_for(10)
+    refused = cluster.put("n2", "k", "v", w=1)
+    assert failure_of(refused) == FailureKind.UNAVAILABLE
+    assert "learn the current topology" in refused.message
+    assert isinstance(cluster.put("n1", "k", "v"), Failed), "nobody counts on n2 either"
+    cluster.start("n3")
+    assert cluster.run_until(lambda: cluster.node("n2").knows_ring, 10)
+    cluster.run_for(2)
+    assert isinstance(cluster.put("n2", "k", "v", w=3), PutDone)

@@ -1,0 +1,184 @@
+"""Servers join and leave while clients go on."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.sim.cluster import VirtualCluster
+from kvctl_node.errors import FailureKind, UnavailableError
+from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, ChangesAnswer
+from kvctl_node.protocol.client_messages import ClientSetQuorum, Failed, PutDone
+from kvctl_node.protocol.peer_messages import PeerMessage, PingAck
+from kvctl_node.topology.cluster_map import Phase
+from tests.scenarios.membership.test_rebalance import at_rest, newest
+from tests.scenarios.repair.helpers import restart, wipe
+from tests.scenarios.responses import failure_of, values
+from tests.simulation.options import TIMING
+
+
+def progress(cluster: VirtualCluster, name: str) -> ChangesAnswer:
+    return cluster.command(name, CHANGES)
+
+
+@pytest.mark.slow
+def test_a_dead_server_that_was_removed_is_refused_for_good_when_it_returns() -> None:
+    cluster = VirtualCluster(4, partitions=16, timing=TIMING)
+    assert isinstance(cluster.put("n1", "k", "v", w=3), PutDone)
+    uuid = cluster.node("n4").identity.storage_uuid
+    cluster.kill("n4")
+    cluster.run_for(5)
+    cluster.command("n1", LOST, names=("n4",))
+    assert cluster.run_until(lambda: progress(cluster, "n1").lost == ("n4",), 10)
+    plan = cluster.change_members("n1", remove=("n4",))
+    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
+    restart(cluster, "n1")
+    cluster.start("n4")
+    cluster.run_for(5)
+    refused = cluster.put("n4", "k", "late")
+    assert isinstance(refused, Failed)
+    assert "was removed" in refused.message
+    assert [who for who, kind, _ in cluster.events if kind == "removed_from_cluster"] == ["n4"]
+    for name in ("n1", "n2", "n3"):
+        assert not cluster.reaches(name, "n4")
+        records = cluster.node(name).parts.membership.gossip.members.values()
+        assert uuid not in [one.storage_uuid for one in records]
+    assert values(cluster.get("n1", "k", r=3)) == ["v"]
+
+
+def test_a_cluster_of_one_grows_to_three_and_back_and_its_quorums_with_it() -> None:
+    cluster = VirtualCluster(1, r=1, w=1, partitions=8, timing=TIMING)
+    assert isinstance(cluster.put("n1", "k", "v"), PutDone)
+    for name, quorum in (("n2", (2, 2, 2)), ("n3", (3, 2, 2))):
+        new = cluster.add_machine(name)
+        assert isinstance(cluster.put(name, "k", "v"), Failed), "it belongs to nobody yet"
+        plan = cluster.change_members("n1", add=(new,))
+        assert plan.quorum == quorum, "it is told before it is so"
+        assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)  # noqa: B023
+        here = cluster.node("n1").parts.quorum
+        assert (here.n, here.r, here.w) == quorum
+        assert values(cluster.get(name, "k", r=quorum[0])) == ["v"]
+    for name, n in (("n3", 2), ("n2", 1)):
+        cluster.change_members("n1", remove=(name,))
+        assert cluster.run_until(lambda: progress(cluster, name).may_stop, 60)  # noqa: B023
+        cluster.kill(name)
+        assert cluster.run_until(lambda: cluster.node("n1").parts.quorum.n == n, 20)  # noqa: B023
+        assert values(cluster.get("n1", "k")) == ["v"]
+    assert isinstance(cluster.put("n1", "k", "alone"), PutDone)
+
+
+@pytest.mark.slow
+def test_no_put_fails_while_a_cluster_of_one_grows_to_three_at_once() -> None:
+    """From one moment to the next it needs servers that it could not reach before."""
+    cluster = VirtualCluster(1, r=1, w=1, partitions=8)
+    joiners = cluster.add_machine("n2"), cluster.add_machine("n3")
+    cluster.run_for(3)
+    plan = cluster.change_members("n1", add=joiners)
+    requests = []
+    while not at_rest(cluster, after=plan.epoch) or len(newest(cluster, "n1").by_name) < 3:
+        assert cluster.time_s < 60, newest(cluster, "n1").phase
+        requests.append(cluster.put_request(f"k{len(requests)}", "v"))
+        cluster.send("n1", requests[-1])
+        cluster.run_for(0.01)
+    answers = [cluster.answer(one.id) for one in requests]
+    assert [one for one in answers if not isinstance(one, PutDone)] == []
+
+
+def test_a_put_that_waited_for_a_joiner_is_not_stored_after_its_time() -> None:
+    cluster = VirtualCluster(1, r=1, w=1, partitions=8)
+    new = cluster.add_machine("n2")
+    cluster.change_members("n1", add=(new,))
+    assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.PENDING, 10)
+
+    def stall_before_the_answer(_: str, receiver: str, message: PeerMessage) -> bool:
+        if receiver == "n1" and isinstance(message, PingAck):
+            cluster.pause("n1")
+        return True
+
+    cluster.tap = stall_before_the_answer
+    request = cluster.put_request("k", "v", timeout_s=1)
+    cluster.send("n1", request)
+    cluster.run_for(5)
+    assert request.id not in cluster.replies
+    cluster.tap = None
+    cluster.resume("n1")
+    assert failure_of(cluster.answer(request.id)) == FailureKind.UNAVAILABLE
+    cluster.run_for(5)
+    assert set(cluster.copies("k").values()) == {None}
+
+
+def test_a_joiner_that_dies_is_given_up_and_writes_go_on() -> None:
+    """With N = 1 every write needs it."""
+    cluster = VirtualCluster(1, r=1, w=1, partitions=8, timing=TIMING)
+    new = cluster.add_machine("n2")
+    cluster.change_members("n1", add=(new,))
+    assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.PENDING, 10)
+    cluster.kill("n2")
+    cluster.run_for(1)
+    assert isinstance(cluster.put("n1", "k", "v"), Failed)
+    assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.STABLE, 25)
+    assert newest(cluster, "n1").by_name.keys() == {"n1"}
+    told = [fields["why"] for _, kind, fields in cluster.events if kind == "change_taken_back"]
+    assert told == ["writes cannot reach their quorum without n2 (no response for 15 s)"]
+    cluster.run_for(0.1)
+    assert isinstance(cluster.put("n1", "k", "v"), PutDone)
+
+
+def test_partitions_move_under_the_quorums_that_people_set_meanwhile() -> None:
+    cluster = VirtualCluster(4, partitions=8, timing=TIMING)
+    for name in cluster.hosts:
+        cluster.send(name, ClientSetQuorum(77, r=3, w=1, mode="strict"))
+    cluster.run_for(0.1)
+    plan = cluster.change_members("n1", remove=("n4",))
+    assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.PENDING, 10)
+    old = newest(cluster, "n1").old
+    assert (old.r, old.w) == (2, 1), "one acknowledgement was enough"
+    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch + 2), 60)
+    assert (newest(cluster, "n1").old.r, newest(cluster, "n1").old.w) == (3, 1)
+
+
+def test_those_who_are_left_go_on_without_a_majority_if_a_person_says_so() -> None:
+    cluster = VirtualCluster(5, partitions=16)
+    keys = [f"k{number}" for number in range(60)]
+    for key in keys:
+        assert isinstance(cluster.put("n1", key, "v", w=3), PutDone)
+    lost = ("n3", "n4", "n5")
+    known = [key for key in keys if set(cluster.copies(key)) - set(lost)]
+    for name in lost:
+        cluster.kill(name)
+    cluster.run_for(5)
+    cluster.command("n1", LOST, names=lost)
+    cluster.run_for(20)
+    assert progress(cluster, "n1").lost == (), "two of five decide nothing"
+    for name in ("n1", "n2"):
+        cluster.command(name, LOST, names=lost, force_from=1)
+    cluster.run_for(1)
+    assert progress(cluster, "n2").lost == lost
+    plan = cluster.change_members("n1", remove=lost)
+    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
+    assert newest(cluster, "n1").by_name.keys() == {"n1", "n2"}
+    for key in known:
+        assert values(cluster.get("n2", key, r=2)) == ["v"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("lost", "admitted"), [((), ("n1", "n2")), (("n1",), ("n2",))])
+def test_new_disks_that_nobody_can_vote_in_are_admitted_or_given_up_by_a_person(
+    lost: tuple[str, ...], admitted: tuple[str, ...]
+) -> None:
+    cluster = VirtualCluster(3, partitions=16, timing=TIMING)
+    assert isinstance(cluster.put("n1", "k", "v", w=3), PutDone)
+    for name in ("n1", "n2"):
+        wipe(cluster, name)
+    cluster.run_for(15)
+    with pytest.raises(UnavailableError, match="cannot vote"):
+        cluster.change_members("n3", remove=("n1",))
+    for name in lost:
+        cluster.kill(name)
+    cluster.run_for(1)
+    cluster.command("n3", CHANGE, remove=("n1",), gives_up=True)
+    disks = {name: progress(cluster, name).uuid for name in admitted}
+    cluster.command("n3", LOST, names=lost, force_from=1, new_disks=disks)
+    cluster.run_for(2)
+    cluster.change_members("n3", remove=("n1",))
+    assert cluster.run_until(lambda: newest(cluster, "n2").by_name.keys() == {"n2", "n3"}, 60)
+    assert values(cluster.get("n2", "k")) == ["v"]

@@ -1,0 +1,70 @@
+"""What becomes of the hint for a whole data center, judged by the oracle of the simulation."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pytest
+
+from kvctl.sim.cluster import VirtualCluster
+from kvctl_node.config.data_centers import Level
+from kvctl_node.protocol.client_messages import PutDone
+from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
+from tests.simulation.world.checked_hosts import JudgedHosts
+from tests.simulation.world.violation import Violation
+
+KEY = "k"
+
+
+class JudgedCluster(VirtualCluster, JudgedHosts):
+    """Two data centers with two copies in b, and a node there that owns nothing of the key."""
+
+    def __init__(self) -> None:
+        super().__init__(dc="aaabbb", replicas={"a": 3, "b": 2})
+        self.owners = [name for name in self.copies(KEY) if name > "n3"]
+
+    def put_in_a(self) -> None:
+        """A write that b misses, as it is dark."""
+        self.isolate({"n1", "n2", "n3"})
+        self.run_for(10)
+        assert isinstance(self.put("n1", KEY, "v", w=Level.LOCAL), PutDone)
+        assert self.targets() == ["@b"]
+
+    def targets(self) -> list[str]:
+        """For whom somebody keeps a hint."""
+        return sorted(
+            target for host in self.hosts.values() for target, _ in host.storage.hints.committed
+        )
+
+
+def test_it_becomes_one_for_each_owner_while_all_of_them_are_away() -> None:
+    cluster = JudgedCluster()
+    cluster.put_in_a()
+    for name in cluster.owners:
+        cluster.kill(name)
+    cluster.heal()
+    assert cluster.run_until(lambda: cluster.targets() == sorted(cluster.owners), 10)
+    for name in cluster.owners:
+        cluster.start(name)
+    assert cluster.run_until(lambda: not cluster.targets(), 30)
+    assert all(cluster.copies(KEY).values())
+
+
+@pytest.mark.parametrize("away", [1, 2])
+def test_an_owner_that_is_forgotten_meanwhile_is_noticed(
+    away: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Also if another owner has what the hint held."""
+    replace = HintedHandoff._replace
+
+    def forget_one(self, place, missed_by: Sequence[str], now) -> None:
+        replace(self, place, missed_by[1:], now)
+
+    monkeypatch.setattr(HintedHandoff, "_replace", forget_one)
+    cluster = JudgedCluster()
+    cluster.put_in_a()
+    for name in cluster.owners[:away]:
+        cluster.kill(name)
+    cluster.heal()
+    with pytest.raises(Violation, match="n1 gave up its hint for @b"):
+        cluster.run_for(10)

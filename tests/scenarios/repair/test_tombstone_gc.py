@@ -1,0 +1,222 @@
+"""Forgetting tombstones: only when nobody holds anything older, and never so that a key revives."""
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.sim.cluster import VirtualCluster
+from kvctl_node.causality.dvvset import decode_object, encode_object
+from kvctl_node.config import RepairConfig, TimingConfig
+from kvctl_node.ports import Instant
+from kvctl_node.protocol.client_messages import PutDone
+from kvctl_node.protocol.repair_messages import (
+    HandoffPut,
+    ReapAnswer,
+    ReapDone,
+    ReapOrder,
+    ReapQuestion,
+    RepairKeys,
+)
+from tests.scenarios.repair.helpers import (
+    events,
+    everywhere,
+    outsider_of,
+    place_of,
+    say,
+    store,
+    version,
+    watch,
+)
+from tests.scenarios.responses import values
+
+GRACE_S = 20
+TIMING = TimingConfig(hint_ttl_ms=5_000, retry_window_ms=5_000)
+REPAIR = RepairConfig(reap_grace_ms=GRACE_S * 1000, reap_interval_ms=5_000)
+
+
+def cluster_of(nodes, **options):
+    return VirtualCluster(nodes, timing=TIMING, repair=REPAIR, **options)
+
+
+def reaped(cluster, key):
+    return everywhere(cluster, key) == [None] * len(cluster.hosts)
+
+
+def delete(cluster, key):
+    for value in ("old", None):
+        assert isinstance(cluster.put("n1", key, value, w=3), PutDone)
+
+
+def digest_at(cluster, name, key):
+    return cluster.hosts[name].storage.get(*place_of(cluster, key)).digest
+
+
+def test_a_tombstone_is_forgotten_everywhere_after_its_grace_and_not_before():
+    cluster = cluster_of(5)
+    delete(cluster, "k")
+    cluster.run_for(GRACE_S - 1)
+    assert all(decode_object(copy).deleted for copy in cluster.copies("k").values())
+    assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
+    assert values(cluster.get("n2", "k")) == []
+    assert sum(one["count"] for one in events(cluster, "tombstone_reaped")) == 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [ReapQuestion, ReapAnswer, ReapOrder, ReapDone])
+def test_a_lost_step_ends_the_attempt_and_the_deleted_key_stays_deleted(kind):
+    cluster = cluster_of(3)
+    delete(cluster, "k")
+    lost = []
+
+    def losing_one(sender, receiver, message):
+        if isinstance(message, kind) and not lost:
+            lost.append(message)
+            return False
+        return True
+
+    cluster.tap = losing_one
+    assert cluster.run_until(lambda: bool(lost), 60)
+    assert not reaped(cluster, "k")
+    for _ in range(30):
+        assert values(cluster.get("n2", "k")) == []
+        cluster.run_for(2)
+    assert cluster.run_until(lambda: reaped(cluster, "k"), 240)
+
+
+def test_a_key_created_again_after_the_reap_repeats_no_dot_and_survives_late_copies():
+    cluster = cluster_of(3)
+    cluster.put("n1", "k", "old", w=3)
+    old = decode_object(cluster.copies("k")["n1"])
+    cluster.put("n1", "k", None, w=3)
+    assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
+    cluster.put("n1", "k", "new", w=3)
+    new = decode_object(cluster.copies("k")["n1"])
+    assert {one.dot for one in new.siblings}.isdisjoint({one.dot for one in old.siblings})
+    store(cluster, "n3", "k", encode_object(old))
+    cluster.run_for(2)
+    assert "new" in values(cluster.get("n2", "k", r=3))
+
+
+@pytest.mark.slow
+def test_a_second_copy_of_a_hint_or_a_repair_that_comes_after_the_reap_is_refused():
+    cluster = cluster_of(5, mode="sloppy")
+    primaries = list(cluster.copies("k"))
+    cluster.kill(primaries[2])
+    cluster.run_for(6)
+    cluster.put(primaries[0], "k", "old")
+    repeated = watch(cluster, HandoffPut)
+    cluster.start(primaries[2])
+    assert cluster.run_until(lambda: bool(repeated), 60)
+    cluster.run_for(2)
+    cluster.put(primaries[0], "k", None, w=3)
+    assert cluster.run_until(lambda: reaped(cluster, "k"), 120)
+    sender, receiver, hint = repeated[0]
+    say(cluster, sender, receiver, hint)
+    say(cluster, sender, receiver, RepairKeys(1, ((b"k", hint.content, b""),), hint.deadline_ms))
+    assert reaped(cluster, "k")
+    assert values(cluster.get(primaries[2], "k", r=1)) == []
+
+
+def test_a_copy_that_was_under_way_during_the_first_question_meets_the_tombstone():
+    cluster = cluster_of(3)
+    cluster.put("n1", "k", "old", w=3)
+    old = cluster.copies("k")["n1"]
+    cluster.put("n1", "k", None, w=3)
+    late = []
+
+    def send_late(sender, receiver, message):
+        if isinstance(message, ReapQuestion) and not late:
+            deadline_ms = cluster.now.wall_ms + TIMING.replica_timeout_ms
+            late.append(HandoffPut(1, b"k", old, b"", deadline_ms))
+            epoch = cluster.node("n2").ring_epoch
+            cluster.time.after(
+                TIMING.replica_timeout_ms / 1000 - 0.1,
+                lambda: cluster.network.send("n2", "n3", epoch, late, b""),
+            )
+        return True
+
+    cluster.tap = send_late
+    assert cluster.run_until(lambda: bool(late) and reaped(cluster, "k"), 120)
+    cluster.run_for(3)
+    assert reaped(cluster, "k")
+
+
+@pytest.mark.slow
+def test_nothing_is_forgotten_while_a_node_that_owns_nothing_of_it_has_an_old_copy():
+    """...or while it is away, and may have one."""
+    cluster = cluster_of(5)
+    delete(cluster, "k")
+    outsider = outsider_of(cluster, "k")
+    store(cluster, outsider, "k", version(b"old"))
+    cluster.run_for(3 * GRACE_S)
+    assert None not in cluster.copies("k").values()
+    cluster.node(outsider).parts.replica.forget(*place_of(cluster, "k"))
+    cluster.hosts[outsider].storage.commit()
+    cluster.kill(outsider)
+    cluster.run_for(3 * GRACE_S)
+    assert None not in cluster.copies("k").values()
+    cluster.start(outsider)
+    assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
+
+
+def test_a_hint_that_arrives_after_the_first_answer_is_met_by_the_second_question():
+    cluster = cluster_of(3)
+    delete(cluster, "k")
+    ordered, moved = [], []
+
+    def hint_moves(sender, receiver, message):
+        ordered.extend([message] if isinstance(message, ReapOrder) else [])
+        if isinstance(message, ReapAnswer) and not moved:
+            moved.append(sender)
+            handoff = cluster.node(sender).parts.handoff
+            handoff.hold(True)
+            handoff.keep(["n1"], *place_of(cluster, "k"), cluster.now, counted=True)
+        return True
+
+    cluster.tap = hint_moves
+    assert cluster.run_until(lambda: bool(moved), 60)
+    cluster.run_for(30)
+    assert ordered == []
+    cluster.node(moved[0]).parts.handoff.hold(False)
+    assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
+
+
+@pytest.mark.parametrize(
+    ("objects", "clear"),
+    [
+        (lambda parts, place: None, True),
+        (lambda parts, place: parts.filling.rebuild("something was lost"), False),
+        (lambda parts, place: parts.replica.doubted.add(place[1]), False),
+        (lambda parts, place: parts.replica.apply(*place, version(b"v", "n9#1"), b""), False),
+        (
+            lambda parts, place: parts.handoff.keep(["n1"], *place, Instant(0.0, 1), counted=True),
+            False,
+        ),
+    ],
+    ids=["nothing", "may lack something", "doubts its copy", "holds more", "keeps a hint"],
+)
+def test_an_owner_clears_a_tombstone_unless_it(objects, clear):
+    cluster = cluster_of(3)
+    delete(cluster, "k")
+    parts, answers = cluster.node("n2").parts, watch(cluster, ReapAnswer)
+    question = ReapQuestion(1, ((b"k", digest_at(cluster, "n2", "k")),), cluster.now.wall_ms + 1000)
+    objects(parts, place_of(cluster, "k"))
+    parts.reaping.on_reap_question("n1", question, cluster.now)
+    cluster.run_for(1)
+    assert [one.clear for _, _, one in answers] == [(clear,)]
+
+
+def test_an_order_drops_nothing_but_an_old_tombstone_that_is_still_the_same():
+    cluster = VirtualCluster(3, timing=TIMING, repair=replace(REPAIR, reap_interval_ms=0))
+    keys = []
+    for key in ("old", "changed"):
+        delete(cluster, key)
+        keys.append((key.encode(), digest_at(cluster, "n2", key)))
+    for key, value in (("changed", None), ("alive", "v")):
+        cluster.put("n1", key, value, w=3)
+    cluster.run_for(GRACE_S + 1)
+    cluster.put("n1", "young", None, w=3)
+    keys += [(key.encode(), digest_at(cluster, "n2", key)) for key in ("alive", "young")]
+    order = ReapOrder(1, tuple(keys), cluster.now.wall_ms + 1000)
+    answers = watch(cluster, ReapDone)
+    say(cluster, "n1", "n2", order)
+    assert [one.dropped for _, _, one in answers] == [(True, False, False, False)]

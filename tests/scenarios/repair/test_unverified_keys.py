@@ -1,0 +1,173 @@
+"""What takes the place of a damaged record is not authoritative until its co-owners were asked."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.sim.cluster import VirtualCluster
+from kvctl_node.errors import FailureKind
+from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind, ScanDone
+from kvctl_node.protocol.repair_messages import HandoffPut, MerkleReply
+from kvctl_node.replication.replica.unverified_keys import DOUBTED_MAX
+from tests.scenarios.repair.helpers import cut_off, damage, events, restart, store, version, watch
+from tests.scenarios.responses import failure_of, values
+
+
+def doubted(cluster, name):
+    return cluster.node(name).parts.replica.doubted
+
+
+def one_damaged_one_stale_one_away():
+    """n1 and n2 acknowledged v2; n1's record is damaged, n2 is cut off, n3 has v1."""
+    cluster = VirtualCluster(3)
+    cluster.put("n2", "k", "v1", w=3)
+    cut_off(cluster, "n3")
+    done = cluster.put("n2", "k", "v2")
+    assert isinstance(done, PutDone) and set(done.acked) == {"n1", "n2"}
+    cluster.heal()
+    cut_off(cluster, "n2")
+    damage(cluster, "n1", "k")
+    return cluster
+
+
+@pytest.mark.parametrize("via", ["n1", "n3"])
+def test_a_read_does_not_miss_what_a_damaged_replica_had_acknowledged(via):
+    cluster = one_damaged_one_stale_one_away()
+    cluster.get(via, "k")  # its repair puts v1 where v2 was
+    cluster.run_for(2)
+    assert cluster.copies("k")["n1"] == cluster.copies("k")["n3"]
+    assert b"k" in doubted(cluster, "n1")
+    for reply in (cluster.get(via, "k"), cluster.scan("n3")):
+        assert failure_of(reply) == FailureKind.UNAVAILABLE
+    cluster.heal()
+    assert cluster.run_until(lambda: not doubted(cluster, "n1"), 30)
+    assert values(cluster.get(via, "k")) == ["v2"]
+    assert isinstance(cluster.scan("n3"), ScanDone)
+
+
+@pytest.mark.parametrize(
+    ("via", "kind"),
+    [
+        ("n1", FailureKind.UNAVAILABLE),  # it doubts its own copy, and asks before it stores
+        ("n3", FailureKind.INDETERMINATE),  # it learns of the doubt from the acknowledgement
+    ],
+)
+def test_an_overwriting_put_does_not_take_a_doubted_copy_for_all_there_is(via, kind):
+    cluster = one_damaged_one_stale_one_away()
+    cluster.get("n3", "k")
+    cluster.run_for(2)
+    assert failure_of(cluster.put(via, "k", "v3")) == kind
+    stored = kind == FailureKind.INDETERMINATE
+    cluster.heal()
+    assert cluster.run_until(lambda: not doubted(cluster, "n1"), 30)
+    assert sorted(values(cluster.get(via, "k", r=3))) == (["v2", "v3"] if stored else ["v2"])
+
+
+def test_a_doubted_key_stays_so_over_a_restart_and_other_keys_are_not_concerned():
+    cluster = one_damaged_one_stale_one_away()
+    assert isinstance(cluster.put("n3", "other", "v"), PutDone)
+    cluster.put("n1", "k", "blind", kind=PutKind.BLIND)
+    cluster.run_for(1)
+    restart(cluster, "n1")
+    cluster.run_for(3)
+    assert b"k" in doubted(cluster, "n1")
+    assert isinstance(cluster.get("n3", "k"), Failed)
+    assert values(cluster.get("n3", "other")) == ["v"]
+    cluster.heal()
+    assert cluster.run_until(lambda: not doubted(cluster, "n1"), 30)
+    assert sorted(values(cluster.get("n3", "k"))) == ["blind", "v2"]
+    assert [one["count"] for one in events(cluster, "copies_proven")] == [1]
+
+
+def test_a_comparison_that_was_under_way_when_the_copy_was_damaged_again_proves_nothing(cluster):
+    cluster.put("n1", "k", "v1", w=3)
+    cluster.run_for(20)
+    damage(cluster, "n2", "k")
+    cluster.put("n1", "k", "v2", w=3)
+    assert cluster.run_until(lambda: not doubted(cluster, "n2"), 3), "all co-owners are there"
+    damage(cluster, "n2", "k")
+    cluster.put("n1", "k", "v3", w=3)
+    again = []
+
+    def damage_again(sender, receiver, message):
+        if receiver == "n2" and isinstance(message, MerkleReply) and message.reaped_through_ms == 0:
+            compared = cluster.node("n2").parts.filling._met
+            if len(compared) == 1 and not again:
+                again.append(sender)
+                damage(cluster, "n2", "k")
+                store(cluster, "n2", "k", version(b"older", "n9#1"))
+        return True
+
+    cluster.tap = damage_again
+    assert cluster.run_until(lambda: bool(again), 5)
+    cluster.run_for(0.01)
+    assert b"k" in doubted(cluster, "n2")
+    assert cluster.run_until(lambda: not doubted(cluster, "n2"), 30)
+    assert sorted(values(cluster.get("n2", "k", r=1))) == ["older", "v3"]
+
+
+def test_a_scan_needs_r_owners_without_doubt_in_each_partition_and_not_in_all():
+    cluster = VirtualCluster(3)
+    cluster.tap = lambda sender, receiver, message: not isinstance(message, MerkleReply)
+    for name, key in (("n1", "a"), ("n2", "b")):
+        cluster.put("n3", key, "v", w=3)
+        doubted(cluster, name).add(key.encode())
+    assert sorted(key for key, _ in cluster.scan("n3").entries) == [b"a", b"b"]
+
+
+def test_two_damaged_replicas_do_not_prove_each_other():
+    cluster = VirtualCluster(3, r=1, w=3)
+    cluster.put("n2", "k", "v2")
+    cut_off(cluster, "n2")
+    for name in ("n1", "n3"):
+        damage(cluster, name, "k")
+        cluster.put(name, "k", "later", kind=PutKind.BLIND, w=1)
+    cluster.run_for(10)
+    assert all(b"k" in doubted(cluster, name) for name in ("n1", "n3"))
+    assert isinstance(cluster.get("n1", "k"), Failed)
+    cluster.heal()
+    assert cluster.run_until(lambda: not any(doubted(cluster, name) for name in cluster.hosts), 30)
+    assert "v2" in values(cluster.get("n1", "k"))
+
+
+@pytest.mark.slow
+def test_a_node_with_too_many_damaged_records_rebuilds_itself(cluster):
+    """It has noted so before the put is answered that found the last of them."""
+    keys = [f"k{number}" for number in range(DOUBTED_MAX + 1)]
+    for key in keys:
+        cluster.put("n1", key, "v1", w=3)
+    cut_off(cluster, "n3")  # with too few owners in reach, damage is not given up as a whole
+    damage(cluster, "n1", *keys)
+    for key in keys:
+        assert isinstance(cluster.put("n1", key, "v2", kind=PutKind.BLIND, w=1), PutDone)
+    restart(cluster, "n1")
+    replica = cluster.node("n1").parts.replica
+    assert cluster.node("n1").parts.filling.loss == "too many of its records were damaged"
+    assert replica.unproven and len(replica.doubted) <= DOUBTED_MAX
+    cluster.heal()
+    assert cluster.run_until(lambda: not replica.unproven and not replica.doubted, 60)
+    assert sorted(values(cluster.get("n1", keys[-1], r=3))) == ["v1", "v2"]
+
+
+def test_a_hint_whose_note_was_damaged_brings_the_copy_that_took_its_place(cluster):
+    cut_off(cluster, "n3")
+    cluster.put("n1", "k", "v1")
+    damage(cluster, "n1", "k")
+    cluster.put("n2", "k", "v2")
+    cluster.kill("n2")
+    sent = watch(cluster, HandoffPut)
+    cluster.heal()
+    assert cluster.run_until(lambda: bool(sent), 10)
+
+
+def test_a_hint_whose_note_was_damaged_does_not_outlast_its_target(cluster):
+    """n3 leaves the row while n1 keeps a hint for it, whose note was in a damaged record."""
+    cut_off(cluster, "n3")
+    cluster.put("n1", "k", "v1")
+    damage(cluster, "n1", "k")
+    cluster.put("n1", "k", "v2")
+    node = cluster.node("n1")
+    assert len(node.parts.handoff.summary(cluster.now)) == 1
+    node.parts.ring.final = tuple(tuple({*row} - {"n3"}) for row in node.parts.ring.final)
+    node.parts.handoff.on_new_ring()
+    assert cluster.run_until(lambda: not cluster.hosts["n1"].storage.hints.queues(), 20)

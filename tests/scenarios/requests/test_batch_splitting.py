@@ -1,0 +1,297 @@
+"""Requests that came together, until something sets one of them apart."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from typing import Any
+
+import msgspec
+import pytest
+
+from kvctl.sim.cluster import VirtualCluster
+from kvctl_node.config import QuorumConfig
+from kvctl_node.core.admission import OF_PUTS_AND_GETS
+from kvctl_node.errors import FailureKind
+from kvctl_node.protocol.client_messages import (
+    ClientGet,
+    ClientPut,
+    ClientReply,
+    Failed,
+    GetDone,
+    PutDone,
+    PutKind,
+)
+from kvctl_node.protocol.peer_messages import (
+    PeerFrame,
+    PeerMessage,
+    ReplicaGetReply,
+    ReplicaGets,
+    ReplicaPut,
+    ReplicaPutAck,
+    ReplicaPutReport,
+    ReplicaPuts,
+    ReplicaSame,
+)
+from tests.scenarios.frames import (
+    KEYS,
+    Tap,
+    ask,
+    batch_of,
+    gets,
+    in_flight,
+    puts,
+    write_behind_back,
+)
+from tests.scenarios.repair.helpers import agree_on, watch
+from tests.scenarios.responses import failure_of, values
+
+
+@pytest.fixture
+def cluster(cluster: VirtualCluster) -> VirtualCluster:
+    """All replicas hold all keys."""
+    ask(cluster, *puts(cluster, *KEYS))
+    cluster.run_for(0.1)
+    return cluster
+
+
+def say(cluster: VirtualCluster, peer: str, *messages: PeerMessage) -> None:
+    """n1 hears this from a peer."""
+    node = cluster.node("n1")
+    node.on_peer_frame(PeerFrame(peer, node.ring_epoch, list(messages)), cluster.now)
+
+
+def begin_gets(cluster: VirtualCluster) -> list[ClientGet]:
+    """Nobody's answer to these reaches n1."""
+    requests = gets(cluster, *KEYS)
+    cluster.cut.update({("n2", "n1"), ("n3", "n1")})
+    cluster.send("n1", *requests)
+    cluster.run_for(0.01)
+    return requests
+
+
+def test_what_one_replica_holds_besides_is_merged_and_mended_and_the_rest_is_answered_at_once(
+    cluster: VirtualCluster,
+) -> None:
+    for name in ("n2", "n3"):
+        write_behind_back(cluster, name, "k5", name.encode())
+    tap = Tap(cluster)
+    read = ask(cluster, *gets(cluster, *KEYS))
+    others = [values(one) for key, one in zip(KEYS, read, strict=True) if key != "k5"]
+    assert others == [[f"v of {key}"] for key in KEYS if key != "k5"]
+    assert len(values(read[5])) >= 2
+    assert tap.kinds[ReplicaGetReply] == 2
+    cluster.run_for(0.5)
+    assert agree_on(cluster, "k5")
+    assert len(values(cluster.get("n1", "k5"))) == 3
+
+
+def test_a_copy_that_differs_after_the_answer_is_mended_all_the_same(
+    cluster: VirtualCluster,
+) -> None:
+    write_behind_back(cluster, "n3", "k2", b"beside")
+    cluster.cut.add(("n3", "n1"))
+    ask(cluster, *gets(cluster, *KEYS))
+    cluster.heal()
+    # n3's answer was lost; give it again, as a slow link would.
+    batch_id, theirs = batch_of(cluster), cluster.copies("k2")["n3"] or b""
+    say(cluster, "n3", ReplicaSame(batch_id, [2]), ReplicaGetReply(batch_id, 1, theirs, b"", 2))
+    cluster.run_for(0.5)
+    assert len(values(cluster.get("n2", "k2"))) == 2
+    assert agree_on(cluster, "k2")
+    assert in_flight(cluster) == 0
+
+
+@pytest.mark.parametrize("reply_first", [True, False])
+def test_an_answer_for_one_and_that_for_the_rest_may_come_in_any_order(
+    cluster: VirtualCluster, reply_first: bool
+) -> None:
+    write_behind_back(cluster, "n2", "k3", b"beside")
+    requests = begin_gets(cluster)
+    batch_id, theirs = batch_of(cluster), cluster.copies("k3")["n2"] or b""
+    told = ReplicaGetReply(batch_id, 1, theirs, b"", 3), ReplicaSame(batch_id, [3])
+    for message in told if reply_first else reversed(told):
+        say(cluster, "n2", message)
+    replies = cluster.node("n1").outbox.to_clients
+    answered = {one.id: one for reply in replies.values() for one in reply}
+    assert answered.keys() == {one.id for one in requests}
+    assert values(answered[requests[3].id]) == ["v of k3", "beside"]
+    assert in_flight(cluster) == 0
+
+
+def test_a_place_that_is_not_in_the_batch_is_refused(cluster: VirtualCluster) -> None:
+    begin_gets(cluster)
+    node, batch_id = cluster.node("n1"), batch_of(cluster)
+    before = node.refused_messages
+    say(cluster, "n2", ReplicaSame(batch_id, [8]), ReplicaGetReply(batch_id, 1, b"", b"", -1))
+    assert node.refused_messages == before + 2
+    node.check_invariants()
+
+
+def test_when_replicas_are_lost_every_get_fails_by_itself(cluster: VirtualCluster) -> None:
+    requests = begin_gets(cluster)
+    cluster.kill("n2")
+    cluster.run_for(0.01)
+    assert in_flight(cluster) == len(KEYS)
+    cluster.node("n1").check_invariants()
+    cluster.kill("n3")
+    for one in requests:
+        assert failure_of(cluster.answer(one.id)) == FailureKind.UNAVAILABLE
+    assert in_flight(cluster) == 0
+
+
+@pytest.mark.parametrize(
+    ("make", "lost", "kind"),
+    [
+        (gets, ReplicaGets, FailureKind.UNAVAILABLE),
+        (puts, ReplicaPuts, FailureKind.INDETERMINATE),
+    ],
+)
+def test_requests_that_reach_nobody_fail_each_at_their_deadline(
+    cluster: VirtualCluster, make: Any, lost: type[PeerMessage], kind: FailureKind
+) -> None:
+    Tap(cluster).lost = {lost}
+    failed = ask(cluster, *make(cluster, *KEYS))
+    assert [one.kind for one in failed if isinstance(one, Failed)] == [kind] * len(KEYS)
+    cluster.run_for(3.0)
+    assert in_flight(cluster) == 0
+    assert not cluster.node("n1").parts.requests.in_flight.coordinated
+
+
+@pytest.mark.parametrize("known_to_n3", [True, False])
+def test_late_answers_to_the_first_round_count_nothing_in_the_second(
+    cluster: VirtualCluster, known_to_n3: bool
+) -> None:
+    """Whoever was replaced begins a round of its own: what n3 says of the first proves nothing,
+    be it a report or a plain acknowledgement."""
+    if known_to_n3:
+        cluster.isolate(["n1"])
+        cluster.put("n2", "k4", "beside")
+        cluster.heal()
+        cluster.run_for(0.05)
+    else:
+        write_behind_back(cluster, "n2", "k4", b"beside")
+    held: list[PeerMessage] = []
+
+    def tap(sender: str, receiver: str, message: PeerMessage) -> bool:
+        if (sender, receiver) == ("n3", "n1") and isinstance(
+            message, ReplicaPutAck | ReplicaPutReport
+        ):
+            held.append(message)
+            return False
+        return not (sender == "n1" and isinstance(message, ReplicaPut) and not message.report)
+
+    cluster.tap = tap
+    requests = puts(cluster, *KEYS, value="new")
+    cluster.send("n1", *requests)
+    cluster.run_for(0.02)
+    assert held
+    say(cluster, "n3", *held)
+    failed = cluster.answer(requests[4].id)
+    assert isinstance(failed, Failed), "no late answer counts"
+    assert failed.kind == FailureKind.INDETERMINATE
+    cluster.tap = None
+    hints = cluster.hosts["n1"].storage.hints
+    assert {one.target for one in hints.queues()} == {"n2", "n3"}
+    assert cluster.run_until(lambda: not hints.queues(), 30.0)
+    assert values(cluster.get("n2", "k4", r=3)) == ["new of k4"]
+
+
+def test_requests_of_a_frame_keep_the_quorum_they_started_with() -> None:
+    cluster = VirtualCluster(3, r=1, w=3)
+    ask(cluster, *puts(cluster, *KEYS))
+    cluster.run_for(0.1)
+    write_behind_back(cluster, "n2", "k4", b"beside")
+    cluster.cut.add(("n1", "n3"))
+    requests = puts(cluster, *KEYS, value="new")
+    cluster.send("n1", *requests)
+    cluster.node("n1").parts.quorum.set(QuorumConfig(3, 1, 1, "strict"))
+    cluster.run_for(0.02)
+    assert requests[4].id not in cluster.replies, "W was 3 when it began"
+
+
+def test_who_has_more_time_is_answered_though_another_of_the_frame_has_less(
+    cluster: VirtualCluster,
+) -> None:
+    ask(cluster, *puts(cluster, "short", "long"))
+    cluster.run_for(0.1)
+    cluster.latency_s = (0.6, 0.6)
+    sent = watch(cluster, ReplicaGets, ReplicaPuts)
+    latest_ms = cluster.now.wall_ms + cluster.config.timing.replica_timeout_ms
+    (short,) = gets(cluster, "short", timeout_s=1.05)
+    (long,) = gets(cluster, "long", timeout_s=5.0)
+    long = msgspec.structs.replace(long, id=short.id + 1)
+    put_long = cluster.put_request("long", "new")
+    put_short = cluster.put_request("short", "new", timeout_s=1.05)
+    cluster.send("n1", short, long)
+    cluster.send("n1", put_short, put_long)
+    assert isinstance(cluster.answer(short.id), Failed)
+    assert isinstance(cluster.answer(long.id), GetDone)
+    assert isinstance(cluster.answer(put_short.id), Failed)
+    assert isinstance(cluster.answer(put_long.id), PutDone)
+    deadlines_ms = {type(one): one.deadline_ms for _, _, one in sent}
+    assert deadlines_ms == {ReplicaGets: latest_ms, ReplicaPuts: latest_ms}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(40))
+def test_frames_over_links_that_lose_messages_leave_no_replica_behind(seed: int) -> None:
+    """Every put ends at every primary, by acknowledgement or by hint, and every request is answered
+    once; nothing else mends the replicas here."""
+    rng = random.Random(seed)
+    n, r, w = rng.choice([(1, 1, 1), (2, 1, 2), (3, 1, 1), (3, 1, 3), (3, 2, 2), (3, 3, 1)])
+    nodes = max(2, n) + rng.choice([0, 0, 1])
+    cluster = VirtualCluster(nodes, n=n, r=r, w=w, mode=rng.choice(["strict", "sloppy"]), seed=seed)
+    answered: Counter[int] = Counter()
+    on_reply = cluster.on_reply
+
+    def count(name: str, reply: ClientReply) -> None:
+        answered[reply.id] += 1
+        on_reply(name, reply)
+
+    cluster.on_reply = count  # type: ignore[method-assign]
+    loss = rng.choice([0.0, 0.1, 0.3])
+    cluster.tap = lambda _sender, _receiver, message: (
+        type(message) not in OF_PUTS_AND_GETS or rng.random() >= loss
+    )
+    asked: list[int] = []
+    for _ in range(20):
+        frame: list[ClientGet | ClientPut] = []
+        for _ in range(rng.randint(1, 8)):
+            key, timeout_s = rng.choice(KEYS), rng.choice([1.2, 5.0])
+            kind = rng.choice([PutKind.OVERWRITE, PutKind.OVERWRITE, PutKind.BLIND])
+            put = cluster.put_request(key, f"v{len(asked)}", kind=kind, timeout_s=timeout_s)
+            asked.append(put.id)
+            read = rng.random() < 0.4
+            frame.append(ClientGet(put.id, put.key, put.deadline_ms) if read else put)
+        cluster.send(rng.choice(list(cluster.hosts)), *frame)
+        cluster.run_for(rng.choice([0.0, 0.0007, 0.002, 0.1]))
+    cluster.run_for(6.0)
+    assert answered == Counter(asked)
+    for name in cluster.hosts:
+        in_flight = cluster.node(name).parts.requests.in_flight
+        assert not in_flight.coordinated
+        assert in_flight.unanswered == 0
+    cluster.tap = None
+    stores = [host.storage for host in cluster.hosts.values()]
+    assert cluster.run_until(lambda: not any(one.hints.queues() for one in stores), 60.0)
+    assert agree_on(cluster, *KEYS)
+
+
+def test_of_several_batches_in_a_frame_the_right_put_leaves() -> None:
+    """What goes to different replicas comes in messages of its own, and is stored together."""
+    cluster = VirtualCluster(5, partitions=32)
+    ring = cluster.ring
+    by_row: dict[frozenset[str], list[str]] = {}
+    for key in (f"k{number}" for number in range(60)):
+        row = ring.owners[ring.partition_of(key.encode())]
+        if {"n1", "n2"} <= {*row}:
+            by_row.setdefault(frozenset(row), []).append(key)
+    assert len(by_row) > 1
+    keys = [key for row in by_row.values() for key in row]
+    for row in by_row.values():
+        write_behind_back(cluster, "n2", row[-1], b"unseen")
+    done = ask(cluster, *puts(cluster, *keys))
+    assert all(isinstance(one, PutDone) for one in done)
+    cluster.run_for(0.1)
+    assert [values(cluster.get("n2", key)) for key in keys] == [[f"v of {key}"] for key in keys]

@@ -1,0 +1,153 @@
+"""Cases that the simulation found, as short stories of their own."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.network import LinkQuality
+from kvctl_node.causality.dvvset import decode_context, decode_object
+from kvctl_node.config import RepairConfig
+from kvctl_node.errors import FailureKind
+from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone, PutKind, RepairMode
+from kvctl_node.protocol.peer_messages import Forward, PeerFrame, ReplicaRefused
+from kvctl_node.protocol.repair_messages import MerkleQuery
+from tests.scenarios.frames import write_behind_back
+from tests.scenarios.repair.helpers import cut_off, damage, outsider_of, restart, watch
+from tests.scenarios.responses import failure_of, values
+
+
+def test_a_get_that_misses_its_quorum_still_mends_whoever_could_not_answer(cluster):
+    cluster.put("n1", "k", "v", w=3)
+    cluster.tap = lambda _from, _to, message: not isinstance(message, MerkleQuery)
+    damage(cluster, "n3", "k")
+    assert failure_of(cluster.get("n1", "k", r=3)) == FailureKind.UNAVAILABLE
+    cluster.run_for(1)
+    copies = cluster.copies("k")
+    assert copies["n3"] == copies["n1"] is not None
+
+
+def test_a_blocking_get_with_r_one_answers_for_all_replicas_or_not_at_all():
+    cluster = VirtualCluster(3, r=1, w=1)
+    cluster.put("n1", "k", "v")
+    done = cluster.get("n1", "k", repair=RepairMode.BLOCKING)
+    assert isinstance(done, GetDone) and set(done.replied) == {"n1", "n2", "n3"}
+    cluster.kill("n3")
+    cluster.run_for(0.1)
+    assert isinstance(cluster.get("n1", "k"), GetDone)
+    assert failure_of(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == FailureKind.UNAVAILABLE
+
+
+def test_a_blocking_get_answers_with_what_it_repaired_and_not_with_what_came_meanwhile(cluster):
+    """Only n3 has that, so the next read of n1 and n2 would go back."""
+    write_behind_back(cluster, "n1", "k", b"repaired")
+    write_behind_back(cluster, "n3", "k", b"late")
+    cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=0.1)
+    cluster.network.quality["n3", "n1"] = LinkQuality(delay_s=0.15)
+    assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["repaired"]
+
+
+def test_a_network_that_repeats_messages_does_not_apply_a_forwarded_put_twice():
+    cluster = VirtualCluster(5)
+    via = outsider_of(cluster, "k")
+    cluster.network.usual = LinkQuality(duplicates=1.0, straggle_s=0.5)
+    assert isinstance(cluster.put(via, "k", "v", kind=PutKind.BLIND), PutDone)
+    cluster.run_for(2)
+    assert {len(decode_object(copy).siblings) for copy in cluster.copies("k").values()} == {1}
+
+
+def test_a_put_forwarded_to_an_earlier_life_of_a_node_is_refused_by_the_next():
+    cluster = VirtualCluster(5)
+    sender = outsider_of(cluster, "k")
+    target = next(iter(cluster.copies("k")))
+    restart(cluster, target)
+    cluster.run_for(1)
+    refusals = watch(cluster, ReplicaRefused)
+    forward = Forward(77, cluster.put_request("k", "v"), target_generation=1)
+    epoch = cluster.node(target).ring_epoch
+    cluster.arrive(target, PeerFrame(sender, epoch, [forward]))
+    cluster.run_for(1)
+    assert 77 in {one.id for _, _, one in refusals}
+    assert set(cluster.copies("k").values()) == {None}
+
+
+def test_the_answer_to_a_retry_does_not_claim_to_have_seen_what_came_after_the_put(cluster):
+    assert isinstance(cluster.put("n1", "k", "first", client=9, sequence=1), PutDone)
+    later = cluster.put("n2", "k", "later", client=8)
+    answer = cluster.put("n3", "k", "first", client=9, sequence=1, attempt=1)
+    assert isinstance(answer, PutDone) and isinstance(later, PutDone)
+    newest = decode_object(cluster.copies("k")["n2"]).siblings[0]
+    assert newest.value == b"later"
+    assert decode_context(later.context).covers(*newest.dot)
+    assert not decode_context(answer.context).covers(*newest.dot)
+
+
+def test_a_copy_on_a_restored_disk_mints_under_a_new_actor(cluster):
+    cluster.put("n1", "k", "old", w=3)
+    image = cluster.hosts["n1"].storage.image()
+    restart(cluster, "n1")
+    cluster.run_for(2)
+    cluster.put("n1", "k", "lost with the disk", w=3)
+    cluster.kill("n1")
+    cluster.restore("n1", image)
+    cluster.start("n1")
+    cluster.run_for(2)
+    cluster.put("n1", "k", "new", w=3, kind=PutKind.BLIND)
+    done = cluster.get("n2", "k", r=2)
+    assert sorted(values(done)) == ["lost with the disk", "new"]
+    dots = [one.dot for one in decode_object(done.content).siblings]
+    assert len({dot.actor for dot in dots}) == 2
+
+
+def test_a_backup_of_the_present_generation_repeats_no_dot_and_counts_in_no_read(cluster):
+    cluster.put("n1", "k", "old", w=3)
+    image = cluster.hosts["n1"].storage.image()
+    cut_off(cluster, "n3")
+    cluster.put("n1", "k", "lost with the disk")  # n2 has it as well
+    cluster.kill("n1")
+    cluster.restore("n1", image)
+    cluster.heal()
+    cluster.isolate(["n2"])
+    cluster.start("n1")
+    cluster.run_for(8)
+    assert isinstance(cluster.get("n3", "k"), Failed), "n1 has forgotten what it acknowledged"
+    cluster.put("n1", "k", "new", w=1, kind=PutKind.BLIND)
+    cluster.heal()
+    assert cluster.run_until(lambda: not cluster.node("n1").parts.replica.unproven, 60)
+    assert sorted(values(cluster.get("n3", "k", r=3))) == ["lost with the disk", "new"]
+
+
+@pytest.mark.slow
+def test_every_peer_is_compared_with_in_the_background_also_the_last_of_many():
+    repair = RepairConfig(compare_interval_ms=1000)
+    cluster = VirtualCluster(7, repair=repair)
+    cluster.run_for(20)
+    compared = {
+        fields["peer"]
+        for name, kind, fields in cluster.events
+        if name == "n1" and kind == "merkle_round"
+    }
+    shared = {
+        peer for owners in cluster.ring.owners if "n1" in owners for peer in owners if peer > "n1"
+    }
+    assert compared == shared
+
+
+def test_two_rebuilding_nodes_do_not_prove_each_other_whole():
+    cluster = VirtualCluster(3, r=1, w=3, repair=RepairConfig(compare_interval_ms=1000))
+    cluster.put("n2", "k", "v")
+    cluster.isolate(["n2"])
+    for name in ("n1", "n3"):
+        cluster.kill(name)
+        cluster.wipe(name)
+    for name in ("n1", "n3"):
+        cluster.start(name)
+    cluster.run_for(20)
+    for name in ("n1", "n3"):
+        assert cluster.node(name).parts.replica.unproven
+        assert isinstance(cluster.get(name, "k"), Failed)
+    cluster.heal()
+    assert cluster.run_until(
+        lambda: not any(cluster.node(name).parts.replica.unproven for name in ("n1", "n3")), 60
+    )
+    assert None not in cluster.copies("k").values()

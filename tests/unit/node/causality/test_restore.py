@@ -1,0 +1,166 @@
+"""What a backup had of a key is there again: the same for people, under names of its own."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvctl.client.results import GetResult
+from kvctl.transfer.jsonl import kept_of, parse_kept
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
+from kvctl_node.causality.dvvset import (
+    EMPTY_OBJECT,
+    StoredObject,
+    encode_object,
+    merge_objects,
+    put_version,
+)
+from kvctl_node.causality.pruning import truncate_context
+from kvctl_node.causality.restore import (
+    CLOCK_MAX,
+    COUNT_MAX,
+    KeptObject,
+    encode_kept,
+    restored_object,
+)
+from kvctl_node.config import LimitsConfig
+from kvctl_node.errors import InvalidRequestError
+
+LIMITS = LimitsConfig(value_bytes_max=100, siblings_max=4)
+ACTORS = ("n1#1", "n1#2", "n1#10", "n2#1", "n10#3")
+"""Of which the names and the epochs sort differently."""
+ORDERS = st.lists(
+    st.tuples(
+        st.sampled_from(ACTORS), st.sampled_from(("blind", "overwrite", "merge")), st.booleans()
+    ),
+    min_size=1,
+    max_size=14,
+)
+
+
+def object_after(orders: list[tuple[str, str, bool]], start: StoredObject) -> StoredObject:
+    """What replicas hold, each under an actor, once they have met after these puts."""
+    copies = dict.fromkeys(ACTORS, start)
+    for number, (actor, how, deletes) in enumerate(orders):
+        mine = copies[actor]
+        if how == "merge":
+            for other in ACTORS:
+                mine = merge_objects(mine, copies[other])
+            copies[actor] = mine
+        else:
+            seen = mine.context if how == "overwrite" else EMPTY_CONTEXT
+            value = None if deletes else b"%d" % number
+            copies[actor] = put_version(mine, value, actor=actor, seen=seen, stamp_ms=number)[0]
+    everything = start
+    for copy in copies.values():
+        everything = merge_objects(everything, copy)
+    return everything
+
+
+def seen_by_people(stored: StoredObject) -> GetResult:
+    return GetResult(b"k", encode_object(stored), cluster_id="c")
+
+
+def restored(
+    kept: KeptObject, *, seen: CausalContext = EMPTY_CONTEXT, sequence: int = 1, **limits: int
+) -> StoredObject:
+    return restored_object(
+        encode_kept(kept),
+        seen,
+        request=(7, sequence),
+        stamp_ms=9,
+        limits=msgspec.structs.replace(LIMITS, siblings_max=99, **limits),
+    )
+
+
+@given(ORDERS, st.booleans(), ORDERS)
+def test_people_see_the_same_after_a_backup_was_restored(orders, truncates, later):
+    source = object_after(orders, EMPTY_OBJECT)
+    if truncates:
+        source, _ = truncate_context(source, own_actor="n1#1", entries_max=2, shared_by_all=True)
+    before = seen_by_people(source)
+    if not before.found:
+        return
+    line = msgspec.json.encode({"key": "k", "siblings": [one.to_json() for one in before.siblings]})
+    key, kept = parse_kept(line)
+    assert (key, kept) == ("k", kept_of(before))
+    copy = restored(kept)
+    copy.check_invariants()
+    after = seen_by_people(copy)
+    assert after.siblings == before.siblings
+
+    # It is a source like any other: after more writes, in the other cluster, too.
+    source = object_after(later, copy)
+    before = seen_by_people(source)
+    dots = [one.dot for one in before.siblings]
+    assert len(set(dots)) == len(dots)
+    if before.found:
+        assert seen_by_people(restored(kept_of(before))).siblings == before.siblings
+
+
+@given(ORDERS, ORDERS)
+def test_what_is_restored_takes_the_place_of_what_was_seen_and_of_nothing_else(orders, more):
+    kept = KeptObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
+    here = object_after(orders, EMPTY_OBJECT)
+    copy = restored(kept, seen=here.context)
+    values = {one.value for one in copy.siblings}
+    assert {one.value for one in merge_objects(here, copy).siblings} == values == {b"old", b"other"}
+
+    later = object_after(more, here)
+    unseen = {one.value for one in later.siblings if not here.context.covers(*one.dot)}
+    merged = merge_objects(later, copy)
+    assert {one.value for one in merged.siblings} == values | unseen
+    assert merge_objects(merged, copy) == merged, "a retry changes nothing"
+    again = restored(kept, seen=merged.context, sequence=2)
+    assert {one.value for one in merge_objects(merged, again).siblings} == values
+
+
+@given(ORDERS)
+def test_later_writes_never_collide_with_restored_ones(orders):
+    copy = restored(KeptObject({"n1": 9, "n2": 1}, (("n1", 9, b"old"),)))
+    number_before = dict(seen_by_people(copy).siblings[0].version)
+    later = object_after(orders, copy)
+    later.check_invariants()
+    alive = {one.value for one in later.siblings}
+    overwritten = any(how == "overwrite" for _, how, _ in orders)
+    assert (b"old" in alive) == (not overwritten)
+    clock = dict(seen_by_people(later).siblings[0].version) if alive != {None} else None
+    if clock is not None:
+        assert all(clock[node] >= count for node, count in number_before.items())
+
+
+def test_a_key_that_was_restored_twice_at_once_has_four_versions_with_names_of_their_own():
+    kept = KeptObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
+    both = merge_objects(restored(kept), restored(kept, sequence=2))
+    assert len({one.dot for one in seen_by_people(both).siblings}) == 4
+
+
+ONE = ("n1", 1, b"v")
+
+
+@pytest.mark.parametrize(
+    ("content", "reason"),
+    [
+        (None, "truncated"),
+        (b"\x00", "Expected"),
+        ([{"n1": 1}, []], "no live value"),
+        ([{"n1": 1}, [["n1", 1, None]]], "no live value"),
+        ([{"n1": 1}, [["n1", 2, b"v"]]], "does not cover"),
+        ([{"n1": 1}, [["n2", 1, b"v"]]], "does not cover"),
+        ([{"n1": 1}, [ONE, ONE]], "the same dot"),
+        ([{"n1": 0}, [ONE]], "Expected"),
+        ([{"n1": COUNT_MAX + 1}, [ONE]], "Expected"),
+        ([{"n1#1": 1}, [["n1#1", 1, b"v"]]], "Expected"),
+        ([{"n1": 9}, [["n1", number, b"v"] for number in range(1, 6)]], "5 siblings"),
+        ([{"n1": 1}, [["n1", 1, b"v" * 101]]], "100 bytes"),
+        ([{f"n{number}": 1 for number in range(CLOCK_MAX + 1)}, [ONE]], "1025 entries"),
+    ],
+)
+def test_what_no_backup_can_hold_is_refused(content: Any, reason: str) -> None:
+    encoded = msgspec.msgpack.encode(content) if isinstance(content, list) else content
+    with pytest.raises(InvalidRequestError, match=reason):
+        restored_object(encoded, EMPTY_CONTEXT, request=(7, 1), stamp_ms=9, limits=LIMITS)

@@ -1,0 +1,102 @@
+"""The small parts of the agreement, each by itself."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
+from kvctl_node.consensus.progress_reports import MemberReports
+from kvctl_node.consensus.topology_log import MapChain
+from kvctl_node.protocol.consensus_messages import MapPrepare, MapStatus
+from kvctl_node.topology.cluster_map import ClusterMap
+from kvctl_node.topology.transitions import declare_lost
+from tests.simulation.consensus.oracle import MapOracle
+from tests.simulation.consensus.world import MapWorld
+from tests.unit.node.topology.cluster_maps import founding_map
+
+
+def status_of(current: ClusterMap, name: str, **changes: object) -> MapStatus:
+    """What a member at rest says."""
+    uuid = f"disk-of-{name}"
+    status = MapStatus(uuid, current.epoch, current.hash, False, False, True, True, answers=7)
+    return replace(status, **changes)
+
+
+@pytest.mark.parametrize(
+    ("n2", "n3", "is_at_the_end"),
+    [
+        ({}, None, False),
+        ({}, {"undecided": True}, False),
+        ({}, {"hash": b"another"}, False),
+        ({}, {}, True),
+        ({"in_doubt": True}, None, False),
+        ({"in_doubt": True}, {"in_doubt": True}, True),
+    ],
+    ids=["one of three", "a map may be decided", "or is", "a quorum", "in doubt", "all are"],
+)
+def test_where_the_chain_ends(
+    n2: dict[str, object], n3: dict[str, object] | None, is_at_the_end: bool
+) -> None:
+    """By the answers of the others, if they differ from those of a member at rest."""
+    current = founding_map(3)
+    chain = MapChain(MemoryStorageEngine(), current, in_doubt=False)
+    told = {"n2": status_of(current, "n2", **n2)}
+    if n3 is not None:
+        told["n3"] = status_of(current, "n3", **n3)
+    assert chain.is_at_the_end("n1", told) is is_at_the_end
+
+
+def test_only_answers_to_the_last_question_count() -> None:
+    reports, status = MemberReports(), status_of(founding_map(3), "n2")
+    reports.hear("n2", status, 1.0)
+    assert reports.answers_to(7) == {"n2": status}
+    assert reports.answers_to(8) == {}
+
+
+@pytest.mark.parametrize(
+    ("name", "reachable", "from_s", "to_s"),
+    [("n1", "n2 n3", 0, 1), ("n2", "n1 n3", 5, 7), ("n3", "n1 n2", 10, 13), ("n3", "", 0, 1)],
+)
+def test_voters_drive_in_their_order(name: str, reachable: str, from_s: int, to_s: int) -> None:
+    world = MapWorld(random.Random(0), 3)
+    part = world.hosts[name].part
+    assert part is not None
+    new_disk = MapStatus("a new disk", 1, b"", False, False, True, True)
+    part.on_map_status("n3" if name == "n2" else "n2", new_disk, world.now)
+    while not any(isinstance(one, MapPrepare) for _, _, one in world.messages):
+        assert world.time_s < to_s
+        world.turn(world.hosts[name], lambda part: part.on_tick(world.now, reachable.split()))
+        world.time_s += 0.25
+    assert world.time_s > from_s
+
+
+def test_nobody_is_silent_who_was_not_asked() -> None:
+    current, reports = founding_map(2), MemberReports()
+    assert reports.is_time_to_ask(100.0)
+    reports.hear("n1", status_of(current, "n1"), 100.5)
+    assert not reports.is_time_to_ask(100.6)
+    assert reports.is_time_to_ask(500.0)
+    heard = reports.of_members(current, 503.0)
+    assert heard["n1"].silent_s == heard["n2"].silent_s == 3.0
+
+
+def test_no_two_attempts_share_a_ballot_even_from_one_disk() -> None:
+    world = MapWorld(random.Random(0), 3)
+    host = world.hosts["n1"]
+    before = host.storage.image()
+    ballots = set()
+    for _ in range(2):
+        assert host.part is not None
+        host.part.wish = declare_lost(world.founding, ["n3"])
+        world.tick("n1")
+        ballots |= {one.ballot for _, _, one in world.messages if isinstance(one, MapPrepare)}
+        world.messages.clear()
+        world.crash("n1")
+        host.storage.restore(DiskImage(metadata=before.metadata))
+        world.oracle = MapOracle()
+        world.oracle.begin(world.founding)
+        world.start("n1")
+    assert len(ballots) == 2

@@ -1,0 +1,49 @@
+"""The table of requests tells each of its deadline once, never early, and soon after."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvctl_node.coordinator import in_flight
+from kvctl_node.coordinator.in_flight import RESOLUTION_MS, RequestsInFlight
+from kvctl_node.ports import Instant
+
+
+class Waiting:
+    """A request that does nothing but wait."""
+
+    size, answered = 1, False
+
+    def __init__(self, number: int, due_ms: int) -> None:
+        self.id, self.due_ms = number, due_ms
+        self.done = False
+
+    def on_deadline(self, now: Instant) -> None:
+        assert not self.done, "told twice"
+        assert self.due_ms < now.monotonic_s * 1000, "told early"
+        self.done = True
+
+
+@given(st.lists(st.integers(0, 5000), max_size=50), st.lists(st.integers(1, 400), max_size=60))
+def test_every_deadline_is_told_once_in_time(deadlines, steps):
+    table = RequestsInFlight(unanswered_max=100)
+    requests = [Waiting(number, due_ms) for number, due_ms in enumerate(deadlines)]
+    for request in requests:
+        table.adopt(request)
+    now_ms = 0
+    for step_ms in [*steps, 10_000]:
+        now_ms += step_ms
+        if now_ms / 1000 >= table.next_s():
+            table.on_tick(Instant(now_ms / 1000, 0))
+        late = [one for one in requests if not one.done and one.due_ms + RESOLUTION_MS < now_ms]
+        assert not late
+    assert not table.coordinated
+
+
+def test_of_too_many_requests_the_oldest_answered_ones_go(monkeypatch):
+    monkeypatch.setattr(in_flight, "COLLECTING_MAX", 2)
+    table = RequestsInFlight(unanswered_max=1)
+    for number in range(5):
+        request = Waiting(number, 1000)
+        request.answered = number > 0
+        table.adopt(request)
+    assert list(table.coordinated) == [0, 3, 4]

@@ -1,0 +1,220 @@
+"""The Merkle tree equals its recomputation, whatever is written, and whenever it is built."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl_node.causality.causal_context import CausalContext
+from kvctl_node.causality.dvvset import EMPTY_OBJECT, encode_object, put_version
+from kvctl_node.ports import Record
+from kvctl_node.replication.anti_entropy.key_listing import list_keys
+from kvctl_node.replication.anti_entropy.merkle_pair import PairTree
+from kvctl_node.replication.replica.merkle_tree import MerkleTree
+from kvctl_node.ring.partitioner import leaf_of, partition_of
+from tests.placing import placed
+
+PARTITIONS = 8
+KEYS = [b"key%d" % number for number in range(40)]
+
+
+def record(number: int) -> Record:
+    return Record(b"content %d" % number, number.to_bytes(16, "big"))
+
+
+class Disk:
+    """A storage engine and the tree that is told of every change, as `Replica` does it."""
+
+    def __init__(self, partitions: int = PARTITIONS) -> None:
+        self.partitions = partitions
+        self.storage = MemoryStorageEngine()
+        self.tree = MerkleTree(partitions)
+
+    def put(self, key: bytes, number: int) -> None:
+        partition = partition_of(key, self.partitions)
+        old = self.storage.get(partition, key)
+        self.storage.put(partition, key, record(number))
+        self.tree.on_change(partition, key, old, record(number))
+
+    def put_new(self, keys: list[bytes], number: int) -> None:
+        """Those that are not there, together."""
+        places = [(partition_of(key, self.partitions), key) for key in keys]
+        held = self.storage.may_hold(placed(places))
+        new = placed(place for at, place in enumerate(places) if at not in held)
+        records = [record(number + at) for at in range(len(new.keys))]
+        self.storage.put_new(new, records)
+        self.tree.on_new(new, records)
+
+    def drop(self, key: bytes) -> None:
+        partition = partition_of(key, self.partitions)
+        old = self.storage.get(partition, key)
+        self.storage.drop(partition, key)
+        self.tree.on_change(partition, key, old, None)
+
+    def build(self, keys_max: int = 16) -> None:
+        self.tree.read_again(0, self.partitions)
+        self.build_on(keys_max)
+
+    def build_on(self, keys_max: int = 16) -> None:
+        while self.tree.building:
+            self.tree.build_slice(self.storage, keys_max)
+
+    def pair(self, partitions: tuple[int, ...] = tuple(range(PARTITIONS))) -> PairTree:
+        return PairTree(self.tree, partitions)
+
+
+STEPS = st.lists(
+    st.one_of(
+        st.tuples(st.just("slice"), st.just(b""), st.integers(1, 9)),
+        st.tuples(st.just("build"), st.just(b""), st.integers(1, 9)),
+        st.tuples(st.just("put"), st.sampled_from(KEYS), st.integers(1, 1000)),
+        st.tuples(st.just("put new"), st.sampled_from(KEYS), st.integers(1, 1000)),
+        st.tuples(st.just("drop"), st.sampled_from(KEYS), st.just(0)),
+        st.tuples(st.just("rebuild"), st.just(b""), st.integers(0, 1)),
+        st.tuples(st.just("lost"), st.just(b""), st.integers(0, 1)),
+    ),
+    max_size=120,
+)
+
+
+@pytest.mark.slow
+@settings(max_examples=200, deadline=None)
+@given(STEPS)
+def test_the_tree_equals_its_recomputation_after_any_writes_during_any_rebuilds(steps) -> None:
+    disk = Disk(partitions=2)
+    for key in KEYS[::2]:
+        disk.put(key, 1)
+    disk.tree.read_again(0, 2)
+    for kind, key, number in steps:
+        if kind == "put":
+            disk.put(key, number)
+        elif kind == "put new":
+            first = KEYS.index(key)
+            disk.put_new(KEYS[first : first + 5], number)
+        elif kind == "drop":
+            disk.drop(key)
+        elif kind == "slice":
+            disk.tree.build_slice(disk.storage, number)
+        elif kind == "build":
+            disk.build_on(number)
+        elif kind == "rebuild":
+            disk.tree.read_again(number, 2)
+        else:
+            disk.tree.on_lost(number)
+        disk.tree.check_invariants(disk.storage)
+    disk.build_on()
+    disk.tree.check_invariants(disk.storage)
+    assert disk.tree.is_ready((0, 1))
+    assert disk.tree.drifted == []
+
+
+def test_a_tree_is_not_ready_before_it_was_built() -> None:
+    disk = Disk()
+    assert not disk.pair().ready
+    disk.build()
+    assert disk.pair().ready
+
+
+def test_a_pair_sees_only_what_it_shares() -> None:
+    disk = Disk()
+    disk.build()
+    outside = partition_of(b"k", PARTITIONS)
+    pair = disk.pair(tuple(p for p in range(PARTITIONS) if p != outside))
+    before = pair.root()
+    disk.put(b"k", 1)
+    assert pair.root() == before
+
+
+def test_a_damaged_record_makes_its_partition_damaged_and_the_others_stay_usable() -> None:
+    disk = Disk()
+    for key in KEYS:
+        disk.put(key, 1)
+    disk.storage.commit()
+    damaged = partition_of(KEYS[0], PARTITIONS)
+    disk.storage.corrupt(damaged, KEYS[0])
+    disk.build()
+    assert disk.tree.damaged == {damaged}
+    assert disk.pair().ready and disk.pair().damaged == {damaged}
+    disk.tree.check_invariants(disk.storage)
+    disk.storage.put(damaged, KEYS[0], record(1))
+    disk.tree.on_change(damaged, KEYS[0], None, record(1))
+    disk.tree.read_again(damaged, damaged + 1)
+    disk.build_on()
+    assert disk.tree.damaged == set()
+    disk.tree.check_invariants(disk.storage)
+
+
+def test_a_rebuild_notices_what_changed_on_the_disk_by_itself() -> None:
+    disk = Disk()
+    disk.build()
+    for key in KEYS:
+        disk.put(key, 1)
+    partition = partition_of(KEYS[5], PARTITIONS)
+    disk.storage.put(partition, KEYS[5], record(666))
+    disk.build()
+    assert disk.tree.drifted == [partition]
+    disk.tree.check_invariants(disk.storage)
+
+
+def test_keys_are_estimated_until_the_tree_is_built() -> None:
+    disk = Disk()
+    for key in KEYS:
+        disk.put(key, 1)
+    stored = 3 * len(KEYS)  # with older records and dropped copies
+    assert disk.tree.key_estimate(range(PARTITIONS), stored) == stored
+    assert disk.tree.key_estimate((), stored) == 0, "it owns nothing"
+    half = PARTITIONS // 2
+    disk.tree.read_again(0, half)
+    disk.build_on()
+    in_half = disk.tree.keys_in(range(half))
+    assert 0 < in_half < len(KEYS)
+    assert disk.tree.key_estimate(range(PARTITIONS), stored) == 2 * in_half
+    assert disk.tree.key_estimate(range(PARTITIONS), 1) == 1, "no more than storage counts"
+    disk.build()
+    assert disk.tree.key_estimate(range(PARTITIONS), stored) == len(KEYS)
+
+
+def test_deleted_keys_are_no_keys_however_they_came_and_go() -> None:
+    deleted, alive = (
+        encode_object(
+            put_version(EMPTY_OBJECT, value, actor="n1", seen=CausalContext(), stamp_ms=1)[0]
+        )
+        for value in (None, b"\xc0")  # the byte that stands for a tombstone
+    )
+    gone, there = Record(deleted, b"g" * 16), Record(alive, b"t" * 16)
+    tree = MerkleTree(1)
+    tree.read_again(0, 1)
+    tree.build_slice(MemoryStorageEngine(), 1)
+    keys = placed([(0, b"a"), (0, b"b")])
+    seen = []
+    tree.on_new(keys, [there, gone])
+    seen.append(tree.key_estimate((0,), 9))
+    tree.on_change(0, b"a", there, gone)
+    seen.append(tree.key_estimate((0,), 9))
+    tree.on_change(0, b"a", gone, there)
+    seen.append(tree.key_estimate((0,), 9))
+    tree.on_change(0, b"b", gone, None)
+    seen.append(tree.key_estimate((0,), 9))
+    assert seen == [1, 0, 1, 1]
+    assert tree.keys_in((0,)) == 1
+
+
+@pytest.mark.parametrize("stop", [None, b"key3"])
+def test_a_listing_names_exactly_the_keys_of_the_leaves_asked_for(stop) -> None:
+    disk = Disk()
+    for key in KEYS:
+        disk.put(key, 1)
+    partition = partition_of(KEYS[0], PARTITIONS)
+    leaves = 1 << leaf_of(KEYS[0])
+    held, end = list_keys(disk.storage, partition, leaves, b"", stop)
+    expected = sorted(
+        key
+        for key in KEYS
+        if partition_of(key, PARTITIONS) == partition
+        and leaf_of(key) == leaf_of(KEYS[0])
+        and (stop is None or key < stop)
+    )
+    assert list(held) == expected and expected
+    assert end == stop

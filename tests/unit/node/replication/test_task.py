@@ -1,0 +1,48 @@
+"""A story goes on when all have answered, or when the time is over."""
+
+from __future__ import annotations
+
+from kvctl_node.ports import Instant
+from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.repair_messages import HandoffAck, HomeCopies, HomeHeld
+from kvctl_node.replication.task import Conversation, Story
+
+HELD = HomeHeld(7, ())
+
+
+def told(*steps: tuple[float, str, HomeHeld | HandoffAck] | float) -> tuple[list[str], float]:
+    """Who has answered after these steps, (when, who, what) or just when, and when it went on."""
+    outbox, done = Outbox(), list[tuple[list[str], float]]()
+    talk = Conversation(outbox, timeout_ms=2000)
+
+    def story() -> Story[None]:
+        yield 1.0
+        answers = yield from talk.ask(dict.fromkeys(("n2", "n3"), HomeCopies(7, (), 0)), HomeHeld)
+        done.append((sorted(answers), talk.now.monotonic_s))
+
+    talk.begin(story())
+    for at_s in (0.0, 0.9, 1.0):
+        assert not outbox.to_peers
+        talk.on_tick(Instant(at_s, 0))
+    assert set(outbox.to_peers) == {"n2", "n3"}
+    for step in steps:
+        if isinstance(step, float):
+            talk.wake()  # ends no question
+            talk.on_tick(Instant(step, 0))
+        else:
+            talk.on_answer(step[1], step[2], Instant(step[0], 0))
+    assert talk.next_s == float("inf")
+    return done[0]
+
+
+def test_it_goes_on_with_the_last_answer() -> None:
+    assert told((1.1, "n2", HELD), 1.2, (1.3, "n3", HELD)) == (["n2", "n3"], 1.3)
+
+
+def test_after_the_time_it_goes_on_with_those_who_answered() -> None:
+    assert told((1.1, "n3", HELD), (1.2, "n3", HELD), 2.9, 3.0) == (["n3"], 3.0)
+
+
+def test_an_answer_to_another_question_or_of_another_kind_is_none() -> None:
+    strange = HomeHeld(8, ()), HandoffAck(7)
+    assert told(*[(1.1, "n2", one) for one in strange], (1.2, "n4", HELD), 3.0) == ([], 3.0)

@@ -1,0 +1,69 @@
+"""What a turn sends to several peers alike is encoded once, and is right for each of them."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+
+from kvctl_node.protocol.peer_messages import PeerMessage, ReplicaPut, ReplicaPutAck
+from kvctl_node.runtime.transport import frame_io
+from tests.unit.node.runtime.runtime_fixtures import wait_until
+from tests.unit.node.runtime.transport.transport_rig import SMALL, Cluster, Served
+
+Nodes = tuple[Served, Served, Served]
+PUT = ReplicaPut(1, b"k", b"v", b"", 2)
+
+
+@pytest.fixture
+def encode(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """Counts the frames that are encoded."""
+    counting = Mock(wraps=frame_io.encode_frame)
+    monkeypatch.setattr(frame_io, "encode_frame", counting)
+    return counting
+
+
+@pytest.fixture
+def nodes(small_cluster_of_three: Cluster) -> Nodes:
+    """Three nodes, the first of which sees the others."""
+    n1, n2, n3 = (small_cluster_of_three.serve(name) for name in ("n1", "n2", "n3"))
+    wait_until(lambda: len(n1.node.links) == 2, n1.turn, n2.turn, n3.turn)
+    return n1, n2, n3
+
+
+def test_the_same_messages_to_two_peers_are_encoded_once(nodes: Nodes, encode: Mock) -> None:
+    n1, n2, n3 = nodes
+    n1.send(n2=[PUT], n3=[PUT])
+    assert encode.call_count == 1
+    (left,), (right,) = n2.receive(1), n3.receive(1)
+    assert left == right
+    assert left.messages == [PUT]
+    assert n1.transport.peer_traffic.messages_out == 2
+
+
+def test_other_messages_to_another_peer_are_encoded_for_it(nodes: Nodes, encode: Mock) -> None:
+    n1, n2, n3 = nodes
+    n1.send(n2=[PUT], n3=[PUT, ReplicaPutAck(7)])
+    assert encode.call_count == 2
+    assert n2.receive(1)[0].messages == [PUT]
+    assert n3.receive(1)[0].messages == [PUT, ReplicaPutAck(7)]
+
+
+def test_the_same_messages_in_another_turn_carry_its_epoch_and_clock(
+    nodes: Nodes, encode: Mock
+) -> None:
+    n1, n2, n3 = nodes
+    n1.send(ring_epoch=1, n2=[PUT])
+    n1.send(ring_epoch=2, n3=[PUT])
+    assert encode.call_count == 2
+    assert n2.receive(1)[0].ring_epoch == 1
+    assert n3.receive(1)[0].ring_epoch == 2
+
+
+def test_a_message_too_large_for_two_peers_is_counted_for_each(nodes: Nodes) -> None:
+    n1, n2, n3 = nodes
+    queue: list[PeerMessage] = [PUT, ReplicaPut(2, b"k", b"v" * SMALL.message_bytes_max, b"", 2)]
+    n1.send(n2=queue, n3=queue)
+    assert n1.transport.peer_traffic.dropped == {"oversized": 2}
+    assert n2.receive(1)[0].messages == [PUT]
+    assert n3.receive(1)[0].messages == [PUT]

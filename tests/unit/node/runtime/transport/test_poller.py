@@ -1,0 +1,107 @@
+"""What is known to be readable, though ZeroMQ's descriptors speak of every change but once."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+
+import pytest
+import zmq
+
+from kvctl_node.runtime.transport.poller import TO_READ_OR_SEND, SocketPoll
+from tests.unit.node.runtime.runtime_fixtures import wait_until
+
+
+class Pair:
+    """A ROUTER that is watched, and a DEALER connected to it."""
+
+    def __init__(self) -> None:
+        self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
+        self.router = self.context.socket(zmq.ROUTER)
+        self.dealer = self.context.socket(zmq.DEALER)
+        for socket in (self.router, self.dealer):
+            socket.linger = 0
+        # Within the process a message has arrived when it was sent: nothing comes later.
+        self.router.bind("inproc://router")
+        self.dealer.connect("inproc://router")
+        self.socket_poll = SocketPoll()
+        self.descriptor = self.socket_poll.add_socket(self.router)
+        self.dealer.send(b"hello")
+        wait_until(lambda: self.descriptor in self.socket_poll.wait(100))
+        self.identity, _ = self.router.recv_multipart()
+        self.settle()
+
+    def settle(self) -> None:
+        """Take in what the socket has been told, until its descriptor is silent."""
+        wait_until(lambda: not self.router.get(zmq.EVENTS) & zmq.POLLIN)
+        wait_until(lambda: not self.socket_poll.wait(0), lambda: self.router.get(zmq.EVENTS))
+
+    def send(self, count: int) -> None:
+        """So many messages wait at the router, as its descriptor tells."""
+        for number in range(count):
+            self.dealer.send(b"%d" % number)
+        wait_until(lambda: bool(self.socket_poll.wait(100)))
+
+
+@pytest.fixture
+def pair() -> Iterator[Pair]:
+    made = Pair()
+    yield made
+    made.context.destroy(linger=0)
+
+
+def test_a_message_makes_a_socket_ready_and_taking_all_of_them_ends_it(pair: Pair) -> None:
+    pair.send(1)
+    assert pair.socket_poll.wait(1000) == {pair.descriptor}
+    assert pair.router.recv_multipart() == [pair.identity, b"0"]
+    pair.settle()
+    assert pair.socket_poll.wait(0) == set()
+
+
+def test_the_descriptor_is_silent_about_messages_that_were_left(pair: Pair) -> None:
+    pair.send(3)
+    wait_until(lambda: pair.router.get(zmq.EVENTS) & zmq.POLLIN)
+    assert pair.router.recv_multipart() == [pair.identity, b"0"]
+    pair.router.get(zmq.EVENTS)
+    assert pair.socket_poll.wait(20) == set(), "which is why whoever leaves some has to say so"
+    pair.socket_poll.ask_again(pair.descriptor)
+    assert pair.socket_poll.wait(10_000) == {pair.descriptor}
+    assert pair.socket_poll.wait(20) == set(), "it is asked once, not for ever"
+
+
+def test_a_socket_that_is_asked_again_in_vain_does_not_keep_from_waiting(pair: Pair) -> None:
+    reader, writer = os.pipe()
+    pair.socket_poll.add(reader)
+    pair.socket_poll.ask_again(pair.descriptor)
+    assert pair.socket_poll.wait(0) == set()
+    os.write(writer, b"x")
+    pair.socket_poll.ask_again(pair.descriptor)
+    assert pair.socket_poll.wait(10_000) == {reader}
+    os.close(reader)
+    os.close(writer)
+
+
+def test_messages_from_before_a_socket_was_added_are_found(pair: Pair) -> None:
+    pair.send(1)
+    wait_until(lambda: pair.router.get(zmq.EVENTS) & zmq.POLLIN)
+    later = SocketPoll()
+    descriptor = later.add_socket(pair.router)
+    assert later.wait(10_000) == {descriptor}
+
+
+def test_what_was_removed_is_not_spoken_of(pair: Pair) -> None:
+    pair.socket_poll.ask_again(pair.descriptor)
+    pair.socket_poll.remove(pair.descriptor)
+    pair.dealer.send(b"x")
+    wait_until(lambda: pair.router.get(zmq.EVENTS) & zmq.POLLIN)
+    pair.socket_poll.ask_again(pair.descriptor)
+    assert pair.socket_poll.wait(20) == set()
+
+
+def test_room_to_send_makes_a_socket_ready_only_while_that_is_wanted(pair: Pair) -> None:
+    descriptor = pair.socket_poll.add_socket(pair.dealer, TO_READ_OR_SEND)
+    assert descriptor in pair.socket_poll.wait(10_000)
+    pair.socket_poll.watch_for(descriptor)
+    wait_until(lambda: not pair.socket_poll.wait(0), lambda: pair.dealer.get(zmq.EVENTS))
+    pair.socket_poll.watch_for(descriptor, TO_READ_OR_SEND)
+    assert pair.socket_poll.wait(0) == {descriptor}

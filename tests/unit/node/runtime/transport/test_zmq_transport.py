@@ -1,0 +1,306 @@
+"""A node's sockets on loopback: what is dropped and counted, and that the rest is served."""
+
+from __future__ import annotations
+
+import select
+import socket
+from functools import partial
+from pathlib import Path
+
+import pytest
+import zmq
+
+from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.client_messages import ClientDescribe, ClientGet, GetDone, QuorumSet
+from kvctl_node.protocol.codec import PROTOCOL_VERSION, encode_frame
+from kvctl_node.protocol.peer_frames import decode_peer_frame
+from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaGetReply, ReplicaPut, ReplicaPutAck
+from kvctl_node.protocol.repair_messages import HandoffAck
+from kvctl_node.protocol.status import LinkSnapshot
+from kvctl_node.runtime.curve_keys import create_keys, key_path
+from kvctl_node.runtime.transport import frame_io
+from tests.unit.node.runtime.runtime_fixtures import DEADLINE_S, wait_until
+from tests.unit.node.runtime.transport.transport_rig import SMALL, Cluster, ask, linked
+
+# ------------------------------------------------------------------ rubbish
+
+VERSION = bytes([PROTOCOL_VERSION])
+GOOD = encode_frame(PeerFrame("n2", 1, [ReplicaPutAck(1)]))
+RUBBISH = {
+    "empty": b"",
+    "version": b"\x09\x90",
+    "truncated": GOOD[:-1],
+    "unknown_message": VERSION + b"\x93\xa2n2\x00\x91\x92\x63\x01",
+    "malformed": VERSION + b"garbage" * 20,
+}
+
+
+def test_rubbish_on_the_peer_socket_is_counted_by_reason_and_the_rest_is_served(
+    cluster: Cluster,
+) -> None:
+    served = cluster.serve("n1")
+    peer = cluster.connect(cluster.config.node("n1").peer_endpoint, cluster.key("n2"))
+    for data in RUBBISH.values():
+        peer.socket.send(data)
+    peer.socket.send_multipart([b"a", b"b", b"c"])
+    peer.socket.send(encode_frame(PeerFrame("n1", 0, [])))
+    peer.socket.send(GOOD)
+    assert served.receive(1) == [decode_peer_frame(GOOD)]
+    reasons = [*RUBBISH, "multipart", "impostor"]
+    assert served.transport.peer_traffic.malformed == dict.fromkeys(reasons, 1)
+    assert served.transport.peer_traffic.frames_in == 1
+
+
+def test_rubbish_on_the_client_socket_is_counted_by_reason_and_the_rest_is_served(
+    cluster: Cluster,
+) -> None:
+    served = cluster.serve("n1")
+    client = cluster.client()
+    rubbish = {
+        **RUBBISH,
+        "unknown_message": VERSION + b"\x91\x92\x63\x01",
+        "truncated": VERSION + b"\x91",
+    }
+    for data in rubbish.values():
+        client.socket.send(data)
+    client.socket.send_multipart([b"", encode_frame([ClientDescribe(1)])])
+    ask(client, served, 7)
+    ask(cluster.client(), served, 8)
+    assert served.transport.client_traffic.malformed == dict.fromkeys([*rubbish, "multipart"], 1)
+
+
+def test_a_frame_over_the_limit_closes_its_connection_and_no_other(
+    small_cluster: Cluster,
+) -> None:
+    served = small_cluster.serve("n1")
+    good, greedy = small_cluster.client(), small_cluster.client()
+    ask(good, served, 1)
+    ask(greedy, served, 2)
+    greedy.socket.send(VERSION + b"x" * 4 * SMALL.message_bytes_max)
+    wait_until(lambda: greedy.has_met(zmq.EVENT_DISCONNECTED), served.turn)
+    ask(good, served, 3)
+    assert ClientDescribe(3) in served.node.requests
+    assert not served.transport.client_traffic.malformed
+
+
+def test_the_largest_frame_allowed_is_served(small_cluster: Cluster) -> None:
+    served = small_cluster.serve("n1")
+    client = small_cluster.client()
+    client.socket.send(VERSION + b"x" * (SMALL.message_bytes_max - 1))
+    wait_until(lambda: served.transport.client_traffic.malformed.total() == 1, served.turn)
+    assert served.transport.client_traffic.malformed == {"malformed": 1}
+    ask(client, served, 1)
+
+
+# ------------------------------------------------------------------ links
+
+
+@pytest.mark.slow
+def test_links_come_up_and_go_down_with_the_peers_process(cluster: Cluster) -> None:
+    n1, n2 = linked(cluster)
+    assert n1.node.links == [("n2", True)]
+    cluster.opened.remove(n2.transport)
+    n2.transport.close()
+    wait_until(lambda: len(n1.node.links) == 2, n1.turn)
+    assert n1.node.links[-1] == ("n2", False)
+    again = cluster.serve("n2")
+    wait_until(lambda: len(n1.node.links) == 3, n1.turn, again.turn)
+    assert n1.node.links[-1] == ("n2", True)
+    assert n1.transport.snapshot().links == {"n2": LinkSnapshot(True, 2)}
+
+
+def test_a_peer_that_refuses_our_key_is_not_a_link(cluster: Cluster, tmp_path: Path) -> None:
+    n2 = cluster.serve("n2")
+    own = key_path(cluster.keys, "n1")
+    create_keys(tmp_path / "elsewhere", ["n1"])
+    listed = own.read_bytes()
+    own.write_bytes(key_path(tmp_path / "elsewhere", "n1").read_bytes())
+    n1 = cluster.serve("n1")
+    own.write_bytes(listed)
+    wait_until(lambda: n2.transport.snapshot().handshakes_refused != 0, n1.turn, n2.turn)
+    assert n1.node.links == []
+
+
+@pytest.mark.slow
+def test_a_link_recovers_from_another_program_on_the_peers_port(cluster: Cluster) -> None:
+    n1 = cluster.serve("n1")
+    with socket.create_server(("127.0.0.1", cluster.config.node("n2").peer_port)) as other:
+        other.settimeout(DEADLINE_S)
+        connection, _ = other.accept()
+        connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n" * 9)
+        wait_until(lambda: n1.transport.snapshot().handshakes_failed != 0, n1.turn)
+        connection.close()
+    n2 = cluster.serve("n2")
+    wait_until(lambda: n1.node.links == [("n2", True)], n1.turn, n2.turn)
+
+
+@pytest.mark.slow
+def test_a_handshake_that_is_cut_short_is_left_to_the_reconnection(cluster: Cluster) -> None:
+    n1 = cluster.serve("n1")
+    with socket.create_server(("127.0.0.1", cluster.config.node("n2").peer_port)) as starting:
+        starting.settimeout(DEADLINE_S)
+        for _ in range(2):
+            connection, _ = starting.accept()
+            connection.close()
+            n1.turn()
+    n2 = cluster.serve("n2")
+    wait_until(lambda: n1.node.links == [("n2", True)], n1.turn, n2.turn)
+    assert n1.transport.snapshot().handshakes_failed == 0
+
+
+def test_messages_to_a_peer_arrive_in_one_frame_in_order(cluster: Cluster) -> None:
+    n1, n2 = linked(cluster)
+    messages = [HandoffAck(10_000 + number) for number in range(50)]
+    n1.send(ring_epoch=9, n2=messages)
+    assert n2.receive(50) == [PeerFrame("n1", 9, messages)]
+    assert n1.transport.peer_traffic.messages_out == 50
+    assert n2.transport.peer_traffic.messages_in == 50
+    assert n1.transport.peer_traffic.bytes_out == n2.transport.peer_traffic.bytes_in > 50 * 4
+
+
+def test_a_message_to_an_absent_peer_is_dropped_counted_and_never_delivered_later(
+    cluster: Cluster,
+) -> None:
+    n1 = cluster.serve("n1")
+    n1.send(n2=[ReplicaPutAck(1)], n7=[ReplicaPutAck(1)])
+    assert n1.transport.peer_traffic.dropped == {"peer_unreachable": 2}
+    n2 = cluster.serve("n2")
+    wait_until(lambda: bool(n1.node.links), n1.turn, n2.turn)
+    n1.send(n2=[ReplicaPutAck(2)])
+    assert n2.receive(1) == [PeerFrame("n1", 0, [ReplicaPutAck(2)])]
+
+
+def test_a_peer_that_reads_nothing_costs_a_bounded_queue_and_counted_drops(
+    small_cluster: Cluster,
+) -> None:
+    n1, n2 = linked(small_cluster)
+    sent, put = n1.transport.peer_traffic, ReplicaPut(1, b"k", b"v" * 2000, b"", 2)
+    wait_until(lambda: sent.dropped["peer_queue_full"] >= 10, lambda: n1.send(n2=[put]))
+    assert len(n2.receive(sent.frames_out)) == sent.frames_out
+
+
+# ------------------------------------------------------------------ sizes and bounds
+
+
+def test_a_frame_that_would_get_too_large_is_split_in_order(small_cluster: Cluster) -> None:
+    n1, n2 = linked(small_cluster)
+    messages = [ReplicaPut(number, b"k", b"v" * 900, b"", 2) for number in range(17)]
+    messages.insert(5, ReplicaPut(99, b"k", b"v" * 5000, b"", 2))
+    n1.send(n2=messages)
+    frames = n2.receive(18)
+    assert [message for frame in frames for message in frame.messages] == messages
+    large = [one for one in frames if len(encode_frame(one)) > SMALL.frame_bytes_max // 2]
+    assert [one.messages for one in large] == [[messages[5]]]
+
+
+def test_one_message_over_the_frame_limit_is_dropped_and_the_others_are_sent(
+    small_cluster: Cluster,
+) -> None:
+    n1, n2 = linked(small_cluster)
+    sizes = {1: 10, 2: SMALL.message_bytes_max, 3: 10}
+    n1.send(n2=[ReplicaGetReply(number, 1, b"v" * size) for number, size in sizes.items()])
+    assert [one.id for frame in n2.receive(2) for one in frame.messages] == [1, 3]
+    assert n1.transport.peer_traffic.dropped == {"oversized": 1}
+    assert n1.node.links == [("n2", True)]
+
+
+def test_more_messages_than_a_frame_may_hold_are_split(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(frame_io, "MESSAGES_PER_FRAME_MAX", 3)
+    n1, n2 = linked(cluster)
+    n1.send(n2=[HandoffAck(number) for number in range(10)])
+    frames = n2.receive(10)
+    assert [one.id for frame in frames for one in frame.messages] == list(range(10))
+    assert max(len(frame.messages) for frame in frames) <= 3
+
+
+@pytest.mark.parametrize(
+    ("bound", "value", "requests_max"),
+    [("FRAMES_PER_TURN_MAX", 4, 4), ("BYTES_PER_TURN_MAX", 2500, 3)],
+)
+def test_a_turn_takes_in_only_so_much_and_the_next_the_rest(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, bound: str, value: int, requests_max: int
+) -> None:
+    monkeypatch.setattr(frame_io, bound, value)
+    served, client = cluster.serve("n1"), cluster.client()
+    for number in range(11):
+        client.send([ClientGet(number, b"k" * 1000, 1)])
+    taken: list[int] = []
+
+    def turn() -> None:
+        before = len(served.node.requests)
+        served.turn()
+        taken.append(len(served.node.requests) - before)
+
+    wait_until(lambda: len(served.node.requests) == 11, turn)
+    assert max(taken) <= requests_max
+    assert [one.id for one in served.node.requests] == list(range(11))
+
+
+def test_what_a_turn_left_makes_the_next_poll_return_at_once(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(frame_io, "FRAMES_PER_TURN_MAX", 1)
+    served = cluster.serve("n1")
+    client = cluster.client()
+    ask(client, served, 0)
+    for number in range(1, 6):
+        client.send([ClientDescribe(number)])
+    wait_until(lambda: bool(served.transport._clients.get(zmq.EVENTS) & zmq.POLLIN))
+    served.transport._poll.ask_again(served.transport._requests_in.descriptor)
+    for number in range(1, 6):
+        ((_, requests),) = served.transport.receive(10_000).requests
+        assert [one.id for one in requests] == [number]
+
+
+def test_a_request_that_came_while_answers_were_sent_is_found(cluster: Cluster) -> None:
+    """Sending takes in what the socket has been told, and its descriptor falls silent."""
+    served = cluster.serve("n1")
+    transport, client = served.transport, cluster.client()
+    ask(client, served, 0)
+    client.send([ClientDescribe(1)])
+    descriptor = transport._requests_in.descriptor
+    identities: list[bytes] = []
+    wait_until(
+        lambda: bool(identities),
+        lambda: identities.extend(one for one, _ in transport.receive(100).requests),
+    )
+    client.send([ClientDescribe(2)])
+    silent = select.poll()
+    silent.register(descriptor, select.POLLIN)
+    assert silent.poll(10_000)
+    outbox = Outbox()
+    outbox.reply(identities[0], QuorumSet(1))
+    # libzmq looks at what it was told only now and then while it sends.
+    wait_until(lambda: not silent.poll(0), lambda: transport.send(outbox))
+    ((_, requests),) = transport.receive(10_000).requests
+    assert requests == [ClientDescribe(2)]
+
+
+# ------------------------------------------------------------------ replies
+
+
+def test_a_reply_to_a_client_that_left_is_counted(cluster: Cluster) -> None:
+    served = cluster.serve("n1")
+    served.reply(b"\x00gone", QuorumSet(1))
+    assert served.transport.client_traffic.dropped == {"client_gone": 1}
+    ask(cluster.client(), served, 1)
+
+
+def test_a_client_that_reads_nothing_costs_a_bounded_queue_and_counted_drops(
+    small_cluster: Cluster,
+) -> None:
+    served = small_cluster.serve("n1")
+    idle = small_cluster.client()
+    identities: list[bytes] = []
+
+    def learn() -> None:
+        identities.extend(one for one, _ in served.transport.receive(5).requests)
+
+    idle.send([ClientDescribe(1)])
+    wait_until(lambda: bool(identities), learn)
+    dropped = served.transport.client_traffic.dropped
+    reply = partial(served.reply, identities[0], GetDone(1, b"v" * 2000, "n1", ("n1",)))
+    wait_until(lambda: dropped["client_queue_full"] >= 10, reply)
+    ask(small_cluster.client(), served, 2)

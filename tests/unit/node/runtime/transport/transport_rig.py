@@ -1,0 +1,113 @@
+"""A served transport, and the clusters of them that tests of its sockets open."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from kvctl_node.config import LimitsConfig
+from kvctl_node.ports import Clock
+from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.client_messages import ClientDescribe, ClientReply, QuorumSet
+from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
+from kvctl_node.runtime.curve_keys import CurveKey, key_path, load_key
+from kvctl_node.runtime.faults.host_faults import SystemClock
+from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
+from tests.unit.node.runtime.runtime_fixtures import (
+    Client,
+    EchoNode,
+    client_of,
+    make_config,
+    make_keys,
+    wait_until,
+)
+
+SMALL = LimitsConfig(value_bytes_max=2048, frame_bytes_max=8192, frames_queued_max=20)
+
+
+class Served:
+    """A transport whose client requests are answered; peer frames and links are kept."""
+
+    def __init__(self, transport: ZmqTransport) -> None:
+        self.transport = transport
+        self.node = EchoNode([])
+
+    def turn(self) -> None:
+        transport, node, now = self.transport, self.node, SystemClock().now()
+        transport.links.on_tick(now)
+        node.turn(transport.receive(5), now)
+        transport.send(node.outbox)
+        node.outbox.clear()
+
+    def send(self, *, ring_epoch: int = 0, **messages: Sequence[PeerMessage]) -> None:
+        """Send to each named peer its messages, as one turn."""
+        outbox = Outbox()
+        outbox.ring_epoch = ring_epoch
+        for peer, queue in messages.items():
+            for message in queue:
+                outbox.send(peer, message)
+        self.transport.send(outbox)
+
+    def reply(self, client: bytes, reply: ClientReply) -> None:
+        """Send it, as one turn."""
+        outbox = Outbox()
+        outbox.reply(client, reply)
+        self.transport.send(outbox)
+
+    def receive(self, count: int) -> list[PeerFrame]:
+        """The next frames, once they hold so many messages."""
+        frames = self.node.frames
+        wait_until(lambda: sum(len(frame.messages) for frame in frames) >= count, self.turn)
+        self.node.frames = []
+        return frames
+
+
+class Cluster:
+    """What a test opened, to be closed after it."""
+
+    def __init__(
+        self,
+        directory: Path,
+        limits: LimitsConfig | None = None,
+        names: tuple[str, ...] = ("n1", "n2"),
+    ) -> None:
+        self.config = make_config(names, limits)
+        self.keys = make_keys(directory, names)
+        self.opened: list[ZmqTransport | Client] = []
+
+    def serve(self, name: str, clock: Clock | None = None) -> Served:
+        served = Served(ZmqTransport(self.config, name, self.keys, clock or SystemClock()))
+        self.opened.append(served.transport)
+        return served
+
+    def client(self, node: str = "n1", key: CurveKey | None = None) -> Client:
+        client = client_of(self.config, self.keys, node, key)
+        self.opened.append(client)
+        return client
+
+    def connect(self, endpoint: str, key: CurveKey | None) -> Client:
+        client = Client(endpoint, load_key(key_path(self.keys, "n1")), key)
+        self.opened.append(client)
+        return client
+
+    def key(self, name: str) -> CurveKey:
+        return load_key(key_path(self.keys, name))
+
+    def close(self) -> None:
+        for one in self.opened:
+            one.close()
+
+
+def ask(client: Client, served: Served, request_id: int) -> None:
+    """One request and its answer: the node serves this client."""
+    client.send([ClientDescribe(request_id)])
+    answers: list[object] = []
+    wait_until(lambda: bool(answers), served.turn, lambda: answers.extend(client.replies() or []))
+    assert answers == [QuorumSet(request_id)]
+
+
+def linked(cluster: Cluster) -> tuple[Served, Served]:
+    """Two nodes that see each other."""
+    n1, n2 = cluster.serve("n1"), cluster.serve("n2")
+    wait_until(lambda: bool(n1.node.links and n2.node.links), n1.turn, n2.turn)
+    return n1, n2

@@ -1,0 +1,72 @@
+"""Laws of the Bloom filter: no false negatives, few false positives."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvctl_node.ring.partitioner import hash_of, partition_of
+from kvctl_node.storage.sstable.bloom_filter import (
+    PATTERN_BITS,
+    PATTERN_COUNT,
+    BloomFilter,
+    bits_of,
+)
+
+
+def asks(bloom: BloomFilter, key: bytes) -> bool:
+    return bloom.may_contain(hash_of(key))
+
+
+@given(
+    keys=st.lists(st.binary(max_size=40), max_size=200),
+    others=st.lists(st.binary(max_size=8), max_size=40),
+    bits_per_key=st.integers(1, 20),
+)
+def test_a_key_that_was_added_is_always_a_maybe(
+    keys: list[bytes], others: list[bytes], bits_per_key: int
+) -> None:
+    bloom = BloomFilter.for_keys(len(keys), bits_per_key)
+    bloom.add(map(hash_of, keys))
+    assert len(keys) * bits_per_key <= bloom.word_count * 64
+    read_back = BloomFilter.from_bytes(bloom.to_bytes())
+    asked = keys + others
+    maybe = [at for at, key in enumerate(asked) if asks(read_back, key)]
+    assert maybe[: len(keys)] == list(range(len(keys)))
+    assert bloom.any_of(map(hash_of, asked)) == maybe, "to ask for several is to ask for each"
+
+
+@pytest.mark.parametrize(
+    ("bits_per_key", "rate_max"), [(8, 0.04), (12, 0.0125), (16, 0.006), (24, 0.002)]
+)
+def test_false_positives_are_as_rare_as_was_measured(bits_per_key: int, rate_max: float) -> None:
+    bloom = BloomFilter.for_keys(10_000, bits_per_key)
+    bloom.add(hash_of(b"present-%d" % number) for number in range(10_000))
+    asked = 40_000
+    wrong = sum(asks(bloom, b"absent-%d" % number) for number in range(asked))
+    assert wrong / asked <= rate_max
+
+
+def test_the_keys_of_one_partition_spread_as_well() -> None:
+    """Partition and filter use the same hash, but other bits of it."""
+    inside = [
+        key
+        for key in (b"key-%d" % number for number in range(100_000))
+        if partition_of(key, 64) == 17
+    ]
+    half = len(inside) // 2
+    bloom = BloomFilter.for_keys(half, 24)
+    bloom.add(map(hash_of, inside[:half]))
+    assert sum(asks(bloom, key) for key in inside[half:]) <= 0.006 * half
+
+
+def test_patterns_are_the_same_for_ever() -> None:
+    """Filters are stored: other patterns would make false negatives of every one of them."""
+    patterns = [bits_of(number) for number in range(PATTERN_COUNT)]
+    assert {len(set(bits)) for bits in patterns} == {PATTERN_BITS}
+    assert len(patterns) == PATTERN_COUNT
+    assert len(set(patterns)) > 0.99 * PATTERN_COUNT
+    bloom = BloomFilter.for_keys(2, 64)
+    bloom.add([hash_of(b"k"), hash_of(b"l")])
+    assert bloom.to_bytes().hex() == "04408002c00105000000000000000000"

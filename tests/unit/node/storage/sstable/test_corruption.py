@@ -1,0 +1,161 @@
+"""An SSTable answers rightly or raises, whatever happened to its file."""
+
+from __future__ import annotations
+
+import os
+import resource
+import shutil
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from kvctl_node.errors import CorruptRecordError
+from kvctl_node.ports import Position
+from kvctl_node.storage.memtable import Memtable
+from kvctl_node.storage.sstable.block import place_of
+from kvctl_node.storage.sstable.reader import SSTable
+from kvctl_node.storage.sstable.record_codec import ABSENT, encode_payload
+from kvctl_node.storage.sstable.writer import flush
+from tests.unit.node.storage.stores import key, record
+
+LAST = 478
+HELD = range(2, LAST + 1, 2)
+"""The odd keys between them are absent."""
+
+
+def place(number: int) -> bytes:
+    return place_of(number // 40, key(number))
+
+
+FROM_95 = [(place(number), encode_payload(record(number))) for number in HELD if number >= 95]
+
+
+def made(directory: Path, table_id: int = 1) -> SSTable:
+    memtable = Memtable(table_id)
+    for number in HELD:
+        memtable.put(number // 40, key(number), record(number))
+    return flush(directory, memtable, table_id, 10, lambda step: None)
+
+
+def read_from(table: SSTable, start: Position) -> list[tuple[bytes, bytes]]:
+    return list(table.scan(place_of(*start), place_of(100, b"")))
+
+
+def check(table: SSTable, step: int = 1) -> int:
+    """Every answer is right or an error; how many are errors. The table is opened for it."""
+    errors = 0
+    table.open()
+    for number in range(1, LAST + 2, step):
+        try:
+            assert table.find(place(number)) == (record(number) if number in HELD else ABSENT)
+        except CorruptRecordError:
+            errors += 1
+    try:
+        assert read_from(table, Position(2, key(95))) == FROM_95
+    except CorruptRecordError:
+        errors += 1
+    table.close()
+    return errors
+
+
+def test_a_table_returns_what_was_written_and_proves_the_rest_absent(tmp_path: Path) -> None:
+    assert check(made(tmp_path)) == 0
+
+
+def test_too_many_open_files_are_no_damage(tmp_path: Path) -> None:
+    table = made(tmp_path)
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    free = os.open(os.devnull, os.O_RDONLY)
+    os.close(free)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (free, hard))  # the next one would be too many
+    try:
+        with pytest.raises(OSError, match="Too many open files"):
+            table.open()
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+    assert check(table) == 0
+
+
+@pytest.mark.slow
+def test_a_flipped_bit_anywhere_gives_the_right_answer_or_an_error(tmp_path: Path) -> None:
+    table = made(tmp_path)
+    sound = table.path.read_bytes()
+    assert len(sound) >= 4 * 4096, "interior pages are wanted as well"
+    errors = 0
+    for offset in range(0, len(sound), 61):
+        damaged = bytearray(sound)
+        damaged[offset] ^= 1 << offset % 8
+        table.path.write_bytes(damaged)
+        table.damage = ""
+        errors += check(table, step=31)
+    assert errors > 50
+
+
+def test_a_damaged_record_leaves_its_neighbours_readable(tmp_path: Path) -> None:
+    table = made(tmp_path)
+    table.path.write_bytes(table.path.read_bytes().replace(b"content-00200", b"content-90200"))
+    assert check(table) == 2, "of that record, and of the scan"
+
+
+# ------------------------------------------------------------ sound databases, wrong rows
+
+
+def alter(table: SSTable, statement: str, *values: object) -> None:
+    """Change a table the way no page checksum would notice: the file stays a sound database."""
+    with closing(sqlite3.connect(table.path, isolation_level=None)) as connection:
+        assert connection.execute(statement, values).rowcount >= 1
+
+
+def firsts(table: SSTable) -> list[bytes]:
+    with closing(sqlite3.connect(table.path)) as connection:
+        return [row[0] for row in connection.execute("SELECT first FROM blocks ORDER BY first")]
+
+
+@pytest.mark.parametrize("removed", [0, 2, -1])
+def test_a_block_that_was_removed_is_noticed_by_get_and_scan(tmp_path: Path, removed: int) -> None:
+    """A hole with sound neighbours: only what the block before it names as following can tell."""
+    table = made(tmp_path)
+    blocks = firsts(table)
+    assert len(blocks) >= 5
+    alter(table, "DELETE FROM blocks WHERE first = ?", blocks[removed])
+    table.open()
+    for looked_for in (blocks[removed], blocks[removed] + b"never there"):
+        with pytest.raises(CorruptRecordError, match=r"rows (at its start )?are missing"):
+            table.find(looked_for)
+    with pytest.raises(CorruptRecordError):
+        read_from(table, Position(0, b""))
+    assert table.find(blocks[1]) != ABSENT
+    assert table.find(blocks[3]) != ABSENT
+    assert table.find(blocks[2][:-1]) is ABSENT, "the end of the block before is still proven"
+    table.close()
+
+
+def test_a_block_of_another_table_is_not_believed(tmp_path: Path) -> None:
+    """Both are sound, and of the same keys; yet one is older."""
+    older, newer = made(tmp_path), made(tmp_path, table_id=2)
+    shutil.copyfile(older.path, newer.path)
+    newer.open()
+    with pytest.raises(CorruptRecordError, match="checksum mismatch"):
+        newer.find(place(100))
+    newer.close()
+
+
+@pytest.mark.parametrize(("source", "target"), [(1, 3), (3, 1)])
+def test_a_block_in_the_row_of_another_is_not_believed(
+    tmp_path: Path, source: int, target: int
+) -> None:
+    table = made(tmp_path)
+    blocks = firsts(table)
+    for column in ("checksum", "header", "records"):
+        copied = f"(SELECT {column} FROM blocks WHERE first = ?)"
+        update = f"UPDATE blocks SET {column} = {copied} WHERE first = ?"
+        alter(table, update, blocks[source], blocks[target])
+    table.open()
+    for looked_for in (blocks[target], blocks[target] + b"never there"):
+        with pytest.raises(CorruptRecordError, match=r"rows are (missing|out of order)"):
+            table.find(looked_for)
+    with pytest.raises(CorruptRecordError):
+        read_from(table, Position(0, b""))
+    table.close()

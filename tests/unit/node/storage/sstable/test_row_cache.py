@@ -1,0 +1,67 @@
+"""The cache of recent table answers: bounded, and never wrong."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvctl_node.ports import Record
+from kvctl_node.storage.sstable.record_codec import ABSENT
+from kvctl_node.storage.sstable.row_cache import ANSWER_OVERHEAD_BYTES, AnswerCache
+from tests.unit.node.storage.stores import flush, flushed, holds, key, open_engine
+
+BUDGET = 40 * ANSWER_OVERHEAD_BYTES
+
+
+@given(asked=st.lists(st.integers(0, 200), max_size=600), size=st.sampled_from([0, 100, 5000]))
+def test_an_answer_is_the_one_that_was_put_or_none_and_memory_is_bounded(
+    asked: list[int], size: int
+) -> None:
+    cache = AnswerCache(BUDGET)
+    for number in asked:
+        expected = Record(b"%d" % number + b"." * size, b"") if number % 3 else None
+        found = cache.get(key(number))
+        assert found is ABSENT or found == expected
+        if found is ABSENT:
+            cache.put(key(number), expected)
+        kept = [r for part in (cache._young, cache._old) for r in part.values()]
+        used = sum(ANSWER_OVERHEAD_BYTES + len(r.content if r else b"") for r in kept)
+        assert used <= BUDGET + 2 * (ANSWER_OVERHEAD_BYTES + size + 10)
+
+
+def test_what_is_asked_again_and_again_stays() -> None:
+    cache = AnswerCache(BUDGET)
+    cache.put(key(0), None)
+    for number in range(1, 1000):
+        assert cache.get(key(0)) is None
+        cache.put(key(number), None)
+    assert cache.get(key(1)) is ABSENT
+
+
+def test_a_read_for_a_quorum_and_the_one_to_apply_open_a_table_once(tmp_path: Path) -> None:
+    flushed(tmp_path, range(1))
+    engine = open_engine(tmp_path)
+    for _ in range(3):
+        assert holds(engine, [0])
+        assert engine.get(1, b"absent") is None
+    stats = engine.stats()
+    assert (stats.bloom_hits, stats.bloom_false_positives) == (1, 0)
+    assert stats.bloom_negatives == 3, "asked anew: a filter answers as soon as a cache"
+    engine.close()
+
+
+def test_a_newer_version_is_read_before_and_after_its_flush(tmp_path: Path) -> None:
+    engine = open_engine(tmp_path)
+    for version in range(3):
+        newest = Record(b"%d" % version, b"")
+        assert engine.get(1, b"later-%d" % version) is None
+        engine.put(1, b"later-%d" % version, newest)
+        engine.put(1, b"k", newest)
+        engine.drop(1, b"gone") if version else engine.put(1, b"gone", newest)
+        flush(engine)
+        assert engine.get(1, b"k") == engine.get(1, b"later-%d" % version) == newest
+        assert (engine.get(1, b"gone") is None) == (version > 0)
+        assert engine.stats().bloom_hits == 0, "what was just flushed is not read from its table"
+    engine.close()

@@ -1,0 +1,250 @@
+"""A data directory that is not the one that stopped here is known for it; a restart is not."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from kvctl_node.config.node_layout import DATABASE_FILE
+from kvctl_node.errors import DataDirectoryError, DirectoryGoneError
+from kvctl_node.membership.identity import IS_COPY
+from kvctl_node.storage.disk import commit_marker
+from kvctl_node.storage.disk.commit_marker import IS_BEHIND, IS_UNMARKED, MARK_FILE, DiskMark
+from kvctl_node.storage.offline_identity import read_past_identity
+from tests.unit.node.storage.stores import fill, open_engine
+
+WAL = DATABASE_FILE + "-wal"
+FRAME_HEAD_BYTES = 24
+TOLERANCE_NS = 20_000_000
+HOUR_NS = 3_600_000_000_000
+
+
+@pytest.fixture(autouse=True)
+def _small_tolerance(monkeypatch: pytest.MonkeyPatch) -> None:
+    """What a test does in milliseconds takes a person seconds."""
+    monkeypatch.setattr(commit_marker, "_TOLERANCE_NS", TOLERANCE_NS)
+
+
+def later(directory: Path) -> None:
+    """Return when the file system's clock has moved on by more than the tolerance."""
+    probe = directory / "clock"
+    probe.touch()
+    began_ns = probe.stat().st_ctime_ns
+    while probe.stat().st_ctime_ns < began_ns + 2 * TOLERANCE_NS:
+        probe.touch()
+    probe.unlink()
+
+
+def doubt(directory: Path, *, commits: bool = True) -> str:
+    """One start of a node on the directory, and a clean stop."""
+    with closing(open_engine(directory)) as engine:
+        if commits:
+            engine.set_metadata("generation", os.urandom(4))
+            engine.commit()
+        return engine.disk_doubt
+
+
+def killed(directory: Path, *, checkpointed: bool = False) -> Path:
+    """The directory as kill -9 leaves it, after ten turns."""
+    engine = open_engine(directory)
+    fill(engine, range(10))
+    if checkpointed:
+        engine.database.checkpoint()
+    image = directory.with_name("image")
+    image.mkdir()
+    for name in (DATABASE_FILE, WAL):
+        shutil.copy2(directory / name, image)
+    engine.close()
+    for path in image.iterdir():
+        path.replace(directory / path.name)
+    return directory
+
+
+def flip(path: Path, place: int) -> None:
+    data = bytearray(path.read_bytes())
+    data[place] ^= 4
+    with path.open("r+b") as file:
+        file.write(data)
+
+
+def test_a_directory_that_was_stopped_or_killed_is_not_doubted(tmp_path: Path) -> None:
+    assert [doubt(tmp_path / "n1") for _ in range(3)] == [""] * 3
+    assert doubt(killed(tmp_path / "n1")) == ""
+    (tmp_path / "n1").rename(tmp_path / "elsewhere")
+    assert doubt(tmp_path / "elsewhere") == "", "it was moved"
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        lambda wal: flip(wal, wal.stat().st_size // 2),
+        lambda wal: flip(wal, -100),
+        lambda wal: os.truncate(wal, wal.stat().st_size - 4096 - FRAME_HEAD_BYTES),
+        lambda wal: os.truncate(wal, 0),
+        Path.unlink,
+        lambda wal: flip(wal, 18),
+    ],
+    ids=["bit", "bit of the last frame", "frame", "all", "file", "header"],
+)
+def test_a_commit_log_that_lost_its_tail_is_noticed(
+    tmp_path: Path, damage: Callable[[Path], None]
+) -> None:
+    directory = killed(tmp_path / "n1")
+    damage(directory / WAL)
+    assert doubt(directory, commits=False) == IS_BEHIND
+    assert doubt(directory) == IS_BEHIND
+    later(tmp_path)
+    assert doubt(directory) == ""
+
+
+@pytest.mark.parametrize("page_bytes", [0, 2000, 4096])
+def test_a_kill_in_the_middle_of_a_commit_leaves_no_doubt(tmp_path: Path, page_bytes: int) -> None:
+    """The head of the frame is there, and not its page, or what stood there before."""
+    wal = killed(tmp_path / "n1") / WAL
+    last_frame = wal.read_bytes()[-FRAME_HEAD_BYTES - 4096 :]
+    with wal.open("ab") as file:
+        file.write(last_frame[: FRAME_HEAD_BYTES + page_bytes])
+    assert doubt(tmp_path / "n1") == ""
+
+
+def test_damage_in_what_was_checkpointed_already_is_noticed(tmp_path: Path) -> None:
+    """Its frames before the damage would put older pages over newer ones."""
+    directory = killed(tmp_path / "n1", checkpointed=True)
+    flip(directory / WAL, -100)
+    assert doubt(directory) == IS_BEHIND
+
+
+def test_a_look_at_the_past_of_a_stopped_node_hides_no_damage_from_it(tmp_path: Path) -> None:
+    directory = killed(tmp_path / "n1", checkpointed=True)
+    flip(directory / WAL, -3 * (FRAME_HEAD_BYTES + 4096) - 100)
+    files = set(directory.iterdir())
+    assert read_past_identity(directory) is not None
+    assert set(directory.iterdir()) == files
+    assert doubt(directory) == IS_BEHIND
+
+
+def test_a_turn_of_metadata_alone_is_missed_as_well(tmp_path: Path) -> None:
+    directory = tmp_path / "n1"
+    doubt(directory)
+    shutil.copy2(directory / DATABASE_FILE, tmp_path)
+    doubt(directory)
+    (tmp_path / DATABASE_FILE).replace(directory / DATABASE_FILE)
+    assert doubt(directory) == IS_BEHIND
+
+
+def copy_back(node: Path, backup: Path) -> None:
+    shutil.copytree(node, backup, copy_function=shutil.copy2)
+    shutil.rmtree(node)
+    shutil.copytree(backup, node, copy_function=shutil.copy2)
+
+
+def move_into_place(node: Path, backup: Path) -> None:
+    shutil.copytree(node, backup, copy_function=shutil.copy2)
+    node.rename(node.with_name("aside"))
+    backup.rename(node)
+
+
+def unpack(node: Path, backup: Path) -> None:
+    archive = shutil.make_archive(str(backup), "tar", node.parent, node.name)
+    shutil.rmtree(node)
+    shutil.unpack_archive(archive, node.parent)
+
+
+@pytest.mark.parametrize("put_back", [copy_back, move_into_place, unpack])
+def test_a_backup_that_is_put_back_is_a_copy_until_that_was_noted(
+    tmp_path: Path, put_back: Callable[[Path, Path], None]
+) -> None:
+    node = tmp_path / "n1"
+    doubt(node)
+    later(tmp_path)
+    put_back(node, tmp_path / "backup")
+    assert doubt(node, commits=False) == IS_COPY
+    assert doubt(node) == IS_COPY
+    assert doubt(node) == ""
+
+
+@pytest.mark.parametrize("in_place", [False, True], ids=["renamed into place", "in place"])
+def test_a_backup_put_back_without_the_files_that_look_unchanged_is_a_copy(
+    tmp_path: Path, in_place: bool
+) -> None:
+    """As rsync does by default: equal size and time of change mean equal content."""
+    node, backup = tmp_path / "n1", tmp_path / "backup"
+    doubt(node)
+    shutil.copytree(node, backup, copy_function=shutil.copy2)
+    doubt(node)
+    later(tmp_path)
+    for path in (path for path in backup.rglob("*") if path.is_file()):
+        target = node / path.relative_to(backup)
+        before, after = path.stat(), target.stat()
+        if (before.st_size, before.st_mtime_ns) != (after.st_size, after.st_mtime_ns):
+            if not in_place:
+                target.unlink()
+            shutil.copy2(path, target)
+    assert doubt(node) == IS_COPY
+
+
+@pytest.mark.parametrize(
+    ("name", "damage", "why"),
+    [
+        (MARK_FILE, Path.unlink, IS_UNMARKED),
+        (MARK_FILE, lambda mark: flip(mark, 9), IS_UNMARKED),
+        (MARK_FILE, lambda mark: os.truncate(mark, 0), IS_UNMARKED),
+        (DATABASE_FILE, Path.unlink, IS_BEHIND),
+    ],
+)
+def test_a_mark_or_a_database_without_the_other_leaves_doubt(
+    tmp_path: Path, name: str, damage: Callable[[Path], None], why: str
+) -> None:
+    doubt(tmp_path)
+    damage(tmp_path / name)
+    assert doubt(tmp_path) == why
+    later(tmp_path)
+    assert doubt(tmp_path) == ""
+
+
+def test_a_clock_that_was_set_back_or_is_behind_that_of_the_disk_leaves_no_doubt(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_ns = commit_marker.time.time_ns
+    mark = DiskMark.open(tmp_path)
+    mark.write(1)
+    monkeypatch.setattr(commit_marker.time, "time_ns", lambda: now_ns() - HOUR_NS)
+    mark.write(2)
+    mark.write(3)
+    mark.close()
+    for _ in range(2):
+        mark = DiskMark.open(tmp_path)
+        assert mark.doubt(mark.inode, 3) == ""
+        mark.write(3)
+        mark.close()
+
+
+def test_a_mark_that_cannot_be_made_is_an_error_in_a_sentence(tmp_path: Path) -> None:
+    (tmp_path / MARK_FILE).mkdir()
+    with pytest.raises(DataDirectoryError, match=MARK_FILE):
+        doubt(tmp_path)
+
+
+def test_a_directory_that_was_moved_replaced_or_removed_is_noticed(tmp_path: Path) -> None:
+    directory = tmp_path / "n1"
+    directory.mkdir()
+    mark = DiskMark.open(directory)
+    mark.check_in_place()
+    directory.rename(tmp_path / "elsewhere")
+    with pytest.raises(DirectoryGoneError, match=r"n1 was moved"):
+        mark.check_in_place()
+    mark.write(1)  # what is in the files is not lost
+    shutil.copytree(tmp_path / "elsewhere", directory)
+    with pytest.raises(DirectoryGoneError, match=r"n1 was replaced"):
+        mark.check_in_place()
+    shutil.rmtree(directory)
+    shutil.rmtree(tmp_path / "elsewhere")
+    for notice in (lambda: mark.write(2), mark.check_in_place):
+        with pytest.raises(DirectoryGoneError, match=r"n1 was removed"):
+            notice()
+    mark.close()

@@ -1,0 +1,298 @@
+"""What an earlier version wrote is whole in the present format, whenever the way there was cut."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import sqlite3
+import tracemalloc
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from itertools import product
+from pathlib import Path
+from zlib import crc32
+
+import msgspec
+import pytest
+
+from kvctl_node.causality.dvvset import decode_object, encode_object
+from kvctl_node.causality.idempotency import decode_recent, encode_recent
+from kvctl_node.config import StorageConfig
+from kvctl_node.errors import CorruptRecordError
+from kvctl_node.membership.identity import IS_COPY
+from kvctl_node.ports import Position, Record
+from kvctl_node.ring.partitioner import partition_of
+from kvctl_node.storage.database import PAGE_BYTES
+from kvctl_node.storage.disk.commit_marker import IS_BEHIND
+from kvctl_node.storage.engine import SqliteStorageEngine
+from kvctl_node.storage.metadata import checksum_of
+from kvctl_node.storage.migrations import FORMAT_VERSION, runner, v4
+from kvctl_node.storage.migrations.runner import (
+    LOST_RECORDS,
+    bring_up_to_date,
+    data_bytes,
+    format_of,
+)
+from kvctl_node.storage.migrations.v5_hints import OldHint
+from tests.old_formats.stores import expected, unpack
+
+PARTITIONS = 64
+NODES = ("n1", "n2", "n3", "n4")
+Held = tuple[dict[bytes, Record], dict[str, set[bytes]]]
+"""Records, and the keys that are hinted for each target."""
+
+
+@pytest.fixture
+def data_format() -> int:
+    return 4
+
+
+@pytest.fixture
+def nodes(data_format: int, tmp_path: Path) -> Path:
+    """The directories of the nodes, as an earlier version left them."""
+    return unpack(data_format, tmp_path) / "clusters" / "shop" / "nodes"
+
+
+def upgrade(home: Path, advance: Callable[[int], object] = lambda count: None) -> None:
+    bring_up_to_date(home, owner="shop n1", reap_grace_ms=0, advance=advance)
+
+
+def open_engine(home: Path) -> SqliteStorageEngine:
+    return SqliteStorageEngine.open(home, StorageConfig(), partitions=PARTITIONS)
+
+
+@contextmanager
+def changing(path: Path) -> Iterator[sqlite3.Connection]:
+    """A database whose changes are committed, and which is closed, at the end."""
+    with closing(sqlite3.connect(path)) as database, database:
+        yield database
+
+
+def held(home: Path) -> Held:
+    """What a node holds for itself and for others."""
+    with closing(open_engine(home)) as engine:
+        engine.commit()
+        engine.check_invariants()
+        page = engine.scan(Position(0, b""), PARTITIONS, limit=1000, bytes_max=1 << 30)
+        records = {entry.key: entry.record for entry in page.entries}
+        hinted: dict[str, set[bytes]] = {}
+        for queue in engine.hints.queues():
+            places = engine.hints.page(queue.target, 0, 1000)
+            assert queue.hints == len(places)
+            for place in places:
+                assert place.number in [one.number for one in records[place.key].hints]
+            hinted[queue.target] = {place.key for place in places}
+        return records, hinted
+
+
+@pytest.mark.parametrize("data_format", [4, 5])
+def test_every_value_sibling_tombstone_and_hint_is_there(data_format: int, nodes: Path) -> None:
+    values: dict[str, set[str]] = {}
+    deleted: set[str] = set()
+    for name in NODES:
+        assert format_of(nodes / name) == data_format
+        old_hints = hints_of(nodes / name)
+        upgrade(nodes / name)
+        assert format_of(nodes / name) == FORMAT_VERSION
+        records, hinted = held(nodes / name)
+        assert held(nodes / name) == (records, hinted), "once is enough"
+        assert hinted == old_hints
+        for key, copy in records.items():
+            stored = decode_object(copy.content)
+            stored.check_invariants()
+            assert encode_object(stored) == copy.content, "the same versions have the same bytes"
+            assert encode_recent(decode_recent(copy.recent)) == copy.recent
+            if stored.deleted:
+                deleted.add(key.decode())
+            found = values.setdefault(key.decode(), set())
+            found.update(one.value.decode() for one in stored.versions if one.value is not None)
+    known = expected(nodes.parents[2])
+    assert values.keys() == known.keys()
+    assert deleted == {key for key, its_values in known.items() if not its_values}
+    assert all(found.issuperset(known[key]) for key, found in values.items())
+
+
+def hints_of(home: Path) -> dict[str, set[bytes]]:
+    """Target → keys, as data formats 4 and 5 kept them: in a table, and then in the log."""
+    hinted: dict[str, set[bytes]] = {}
+    with closing(sqlite3.connect(home / "data.sqlite")) as database:
+        for target, key in database.execute("SELECT target, key FROM hints"):
+            hinted.setdefault(target, set()).add(key)
+        for (batch,) in database.execute("SELECT batch FROM log ORDER BY sequence"):
+            for target, key, hint in msgspec.msgpack.decode(batch)[1]:
+                change = set.discard if hint is None else set.add
+                change(hinted.setdefault(target, set()), key)
+    return {target: keys for target, keys in hinted.items() if keys}
+
+
+@pytest.mark.slow
+def test_a_step_that_is_killed_at_any_moment_is_made_once_more(nodes: Path, tmp_path: Path) -> None:
+    moments: list[int] = []
+    whole = shutil.copytree(nodes / "n1", tmp_path / "whole")
+    upgrade(whole, moments.append)
+    wanted = held(whole)
+    last = len(moments)
+    for moment in sorted({*range(1, last, max(1, last // 16)), *range(last - 4, last + 1)}):
+        home = shutil.copytree(nodes / "n1", tmp_path / f"killed-{moment}")
+        kill_at(moment, home)
+        upgrade(home)
+        assert held(home) == wanted, f"killed at {moment} of {last}"
+        left = {path.name for path in (home / "sstables").iterdir()}
+        assert len(left) == len(list((whole / "sstables").iterdir()))
+
+
+def kill_at(moment: int, home: Path) -> None:
+    """Upgrade in a process that gets SIGKILL at the given step."""
+    child = os.fork()
+    if not child:
+        passed = 0
+
+        def advance(count: int) -> None:
+            nonlocal passed
+            passed += 1
+            if passed == moment:
+                os.kill(os.getpid(), signal.SIGKILL)
+
+        upgrade(home, advance)
+        os._exit(0)
+    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == -signal.SIGKILL
+
+
+def doubt(home: Path) -> str:
+    """What a node thinks of the disk after the step."""
+    upgrade(home)
+    engine = open_engine(home)
+    engine.close()
+    return engine.disk_doubt
+
+
+def test_a_disk_is_doubted_if_it_is_a_copy_or_if_its_log_is_damaged(nodes: Path) -> None:
+    moved, copied, damaged = (nodes / name for name in ("n1", "n2", "n4"))
+    began = str((moved / "disk.mark").stat().st_ctime_ns).encode()
+    with changing(moved / "data.sqlite") as database:
+        row = (began, checksum_of("disk_mark", began))
+        database.execute(
+            "UPDATE metadata SET (value, checksum) = (?, ?) WHERE name = 'disk_mark'", row
+        )
+    log = damaged / "data.sqlite-wal"
+    frames = bytearray(log.read_bytes())
+    frames[len(frames) // 2] ^= 1
+    log.write_bytes(frames)
+    assert [doubt(home) for home in (moved, copied, damaged)] == ["", IS_COPY, IS_BEHIND]
+
+
+def test_a_look_at_the_mark_is_not_taken_for_a_write_of_the_node(nodes: Path) -> None:
+    """It can have forgotten only what was old when it last wrote."""
+    home = nodes / "n1"
+    with closing(sqlite3.connect(home / "data.sqlite")) as database:
+        database.execute("PRAGMA wal_checkpoint")  # as if it had been stopped, not killed
+    os.utime(home / "data.sqlite", (1000, 1000))
+    v4.disk_mark(home)
+    upgrade(home)
+    with closing(open_engine(home)) as engine:
+        assert engine.metadata("reaped_through") == b"1000000"
+
+
+def damage(home: Path, key: bytes) -> None:
+    """Flip a bit of the record of a key, in each table that has one."""
+    for path in (home / "sstables").iterdir():
+        with changing(path) as table:
+            blocks = table.execute("SELECT first, header, records FROM blocks").fetchall()
+            for first, header, records in blocks:
+                _, places, ends, _ = msgspec.msgpack.decode(header)
+                keys = [place[4:] for place in places]
+                if key in keys:
+                    at = ends[keys.index(key)] - 1
+                    flipped = records[:at] + bytes([records[at] ^ 1]) + records[at + 1 :]
+                    table.execute("UPDATE blocks SET records = ? WHERE first = ?", (flipped, first))
+
+
+@pytest.mark.parametrize("data_format", [4, 5])
+def test_the_filter_of_a_table_that_was_never_finished_is_in_nobodys_way(nodes: Path) -> None:
+    """Earlier versions wrote it before the table counted, and could end in between."""
+    with changing(nodes / "n1" / "data.sqlite") as database:
+        (last,) = database.execute("SELECT max(table_id) FROM manifest").fetchone()
+        rows = [(last + number, chunk, b"x") for number in (1, 2) for chunk in (0, 1)]
+        database.executemany("INSERT INTO bloom VALUES (?, ?, ?)", rows)
+    upgrade(nodes / "n1")
+    assert held(nodes / "n1")[0]
+
+
+def unreadable_after(harm: Callable[[], object], home: Path) -> set[bytes]:
+    """The keys that cannot be read after an upgrade. All others are as without the harm."""
+    whole = shutil.copytree(home, home.with_name("whole"))
+    upgrade(whole)
+    harm()
+    upgrade(home)
+    unreadable = set()
+    with closing(open_engine(home)) as engine:
+        for key, record in held(whole)[0].items():
+            try:
+                assert engine.get(partition_of(key, PARTITIONS), key) == record
+            except CorruptRecordError:
+                unreadable.add(key)
+    return unreadable
+
+
+def test_a_damaged_record_stays_damaged_and_takes_no_other_with_it(nodes: Path) -> None:
+    home, lost = nodes / "n4", b"product:01"  # in a table, and not overwritten since
+    assert unreadable_after(lambda: damage(home, lost), home) == {lost}
+
+
+def test_a_page_that_cannot_be_read_takes_no_records_of_other_pages_with_it(nodes: Path) -> None:
+    home = nodes / "n2"
+    path = min((home / "sstables").iterdir())
+    content = bytearray(path.read_bytes())
+    at = content.index(b"article") // PAGE_BYTES * PAGE_BYTES
+    page = bytes(content[at : at + PAGE_BYTES])
+    content[at : at + PAGE_BYTES] = bytes(PAGE_BYTES)
+    unreadable = unreadable_after(lambda: path.write_bytes(content), home)
+    assert unreadable
+    assert [key for key in unreadable if key not in page] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("data_format", [5])
+def test_hints_are_not_in_memory_all_at_once(nodes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each key has two, which do not meet in one memtable."""
+    home, targets = nodes / "n4", ("n7", "n8")
+    keys = {b"hinted-%d" % number for number in range(400)}
+    content = bytes(20_000)
+    with changing(home / "data.sqlite") as database:
+        for target, key in product(targets, keys):
+            hint = OldHint(target, partition_of(key, PARTITIONS), key, content, b"", b"", 1, True)
+            data = msgspec.msgpack.encode(hint)
+            row = (target, key, crc32(target.encode() + key + data), data)
+            database.execute("INSERT INTO hints VALUES (?, ?, ?, ?)", row)
+    monkeypatch.setattr(runner, "MEMTABLE_BYTES", 500_000)
+    tracemalloc.start()
+    try:
+        upgrade(home)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < len(keys) * len(content) / 2
+    records, hinted = held(home)
+    assert [hinted[target] for target in targets] == [keys, keys]
+    assert {records[key].content for key in keys} == {content}
+
+
+def test_what_a_hint_puts_in_the_place_of_a_damaged_record_is_doubted(nodes: Path) -> None:
+    damage(nodes / "n3", b"both")
+    assert doubt(nodes / "n3") == LOST_RECORDS
+
+
+def test_a_damaged_commit_log_is_refused_and_left_as_it_is(nodes: Path) -> None:
+    home = nodes / "n1"
+    with changing(home / "data.sqlite") as database:
+        database.execute("UPDATE log SET checksum = checksum + 1")
+    with pytest.raises(CorruptRecordError, match="checksum mismatch in commit log"):
+        upgrade(home)
+    assert format_of(home) == 4
+
+
+def test_a_new_directory_has_no_format_and_nothing_is_done(tmp_path: Path) -> None:
+    assert format_of(tmp_path) == 0
+    upgrade(tmp_path)
+    assert data_bytes(tmp_path) == 0

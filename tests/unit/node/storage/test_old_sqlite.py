@@ -1,0 +1,43 @@
+"""An SQLite that knows no strict tables: a store works with it, and what it cannot read is said."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from kvctl_node.config import StorageConfig
+from kvctl_node.errors import DataDirectoryError
+from kvctl_node.storage.database import opening_error
+from kvctl_node.storage.engine import SqliteStorageEngine
+from kvctl_node.storage.migrations.runner import bring_up_to_date
+from tests.old_formats.stores import unpack
+
+
+@pytest.fixture
+def early_sqlite(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The SQLite at hand says that it is 3.34."""
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 34, 0))
+    monkeypatch.setattr(sqlite3, "sqlite_version", "3.34.0")
+
+
+@pytest.mark.usefixtures("early_sqlite")
+def test_an_early_sqlite_opens_new_and_older_data(tmp_path: Path) -> None:
+    home = unpack(4, tmp_path) / "clusters" / "shop" / "nodes" / "n1"
+    bring_up_to_date(home, owner="shop n1", reap_grace_ms=0, advance=lambda count: None)
+    for directory in (home, tmp_path / "new"):
+        SqliteStorageEngine.open(directory, StorageConfig(), partitions=64).close()
+        with closing(sqlite3.connect(directory / "data.sqlite")) as database:
+            query = "SELECT count(*) FROM sqlite_master WHERE sql LIKE '%STRICT%'"
+            assert database.execute(query).fetchone() == (0,)
+
+
+@pytest.mark.usefixtures("early_sqlite")
+def test_strict_tables_are_no_damage_to_an_early_sqlite(tmp_path: Path) -> None:
+    said = sqlite3.DatabaseError('malformed database schema (log) - near ",": syntax error')
+    error = opening_error(said, tmp_path)
+    assert isinstance(error, DataDirectoryError)
+    assert "was written with SQLite 3.37 or later" in error.message
+    assert "this Python has SQLite 3.34.0" in error.message

@@ -1,0 +1,43 @@
+"""The first map of a configuration, also over several data centers, and who owns how much of it."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl_node.config.loader import parse_config
+from kvctl_node.errors import ConfigError
+from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.ownership import OwnerShare, ownership
+from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
+from kvctl_node.topology.initial import founding_map
+from tests.placing import first_ring
+from tests.unit.node.ring.ring_strategies import equal_servers, server
+
+
+def test_a_center_is_shared_out_as_if_it_were_alone() -> None:
+    nodes = "".join(f'[[nodes]]\nname = "n{at}"\ndc = "{dc}"\n' for at, dc in enumerate("aaaabbb"))
+    toml = f"{nodes}[replicas]\na = 3\nb = 2\n"
+    config = parse_config(toml.encode(), toml=True, source="shop.toml")
+    founding = founding_map(config)
+    ring = founding.ring
+    assert ring.n == config.quorum.n == 5
+    alone = first_ring([Server(f"n{number}") for number in range(4)], partitions=1024, n=3)
+    assert tuple(row[:3] for row in ring.owners) == alone.owners
+    assert all(config.centers[name] == "b" for row in ring.owners for name in row[3:])
+    for one in ownership(ring, founding.members):
+        assert one.share == pytest.approx(one.target, abs=0.001)
+        assert one.primaries == pytest.approx(1024 / (4 if one.node < "n4" else 3), abs=1)
+
+
+def test_ownership_counts_replicas_primaries_and_shares() -> None:
+    rows = (("n1", "n2"), ("n1", "n3"))
+    ring = PartitionMap(1, NO_PREVIOUS, ("n1", "n2", "n3", "n4"), rows)
+    servers = [server("n4"), server("n3"), server("n2", 2), server("n1", 4), server("x", 9)]
+    assert ownership(ring, servers) == [
+        OwnerShare("n1", 2, 2, 0.5, 0.5),
+        OwnerShare("n2", 1, 0, 0.25, 0.25),
+        OwnerShare("n3", 1, 0, 0.25, 0.125),
+        OwnerShare("n4", 0, 0, 0.0, 0.125),
+    ]
+    with pytest.raises(ConfigError, match="unknown capacity: n4"):
+        ownership(ring, equal_servers(3))
