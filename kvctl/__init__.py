@@ -23,9 +23,9 @@ from kvctl._compat import aliases as _aliases
 from kvctl_node._compat.finder import install_aliases as _install_aliases
 
 if TYPE_CHECKING:
+    from kvctl.api import Cluster
     from kvctl.client import Client, connect
     from kvctl.cluster.home import Home
-    from kvctl.cluster.manager import Cluster
     from kvctl.errors import (
         ClusterNotFoundError,
         ClusterUnreachableError,
@@ -57,7 +57,7 @@ _MODULES = (
     "kvctl.errors",
     "kvctl.client",
     "kvctl.cluster.home",
-    "kvctl.cluster.manager",
+    "kvctl.api",
 )
 """Where the names are looked for. Each module imports those before it anyway."""
 

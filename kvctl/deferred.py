@@ -17,8 +17,8 @@ import sys
 import time
 from pathlib import Path
 
+from kvctl.api import Cluster
 from kvctl.autoscaler.daemon import run_keeper
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.state.lock import Caller
 from kvctl.gateway.server import run_gateway
 from kvctl.paths import ClusterDirectory

@@ -79,7 +79,7 @@ MODULES: dict[str, str] = {
     "kvctl.cluster.autoscale.law": "kvctl.autoscaler.policy",
     "kvctl.cluster.autoscale.sampler": "kvctl.autoscaler.sampler",
     "kvctl.cluster.autoscale.state": "kvctl.cluster.state.autoscale",
-    "kvctl.cluster.cluster": "kvctl.cluster.manager",
+    "kvctl.cluster.cluster": "kvctl.api",
     "kvctl.cluster.disk": "",
     "kvctl.cluster.disk.creation": "kvctl.cluster.state.create",
     "kvctl.cluster.disk.held_state": "kvctl.cluster.state.locked_state",
@@ -356,6 +356,7 @@ MODULES: dict[str, str] = {
 """Old module path → current path, or "" for a package that contained only other modules."""
 
 NAMES: dict[str, dict[str, str]] = {
+    "kvctl.api": {"REMEMBERED": "kvctl.cluster.manager:REMEMBERED"},
     "kvctl.stores.cassandra.store": {
         "PAGE_BYTES": "kvctl.stores.cassandra.paging:PAGE_BYTES",
         "PAGE_TIMEOUT_S": "kvctl.stores.cassandra.paging:PAGE_TIMEOUT_S",

@@ -12,7 +12,10 @@ from typing import Any, NamedTuple
 
 from kvctl.cluster.config.diff import setting_values
 from kvctl.cluster.home import Home
+from kvctl.cluster.manager import ClusterManager
 from kvctl.cluster.processes.foreground import run_in_foreground
+from kvctl.cluster.state.lock import Caller
+from kvctl.paths import home_directory
 
 _ON_NODES = ("start", "stop", "restart", "kill", "pause", "resume", "wipe")
 
@@ -33,10 +36,26 @@ class SettingChange(NamedTuple):
 class Supervisor:
     """The clusters of one home directory."""
 
-    def __init__(self, home: Path, open_cluster: Callable[[str], Any]) -> None:
-        """`open_cluster` makes the `Cluster` of a name."""
-        self.home = home
-        self.open_cluster = open_cluster
+    def __init__(
+        self,
+        home: Path | None = None,
+        open_cluster: Callable[[str], Any] | None = None,
+        *,
+        notify: Callable[[str], None] | None = None,
+        lock_wait_s: float = 30.0,
+        command: str = "",
+    ) -> None:
+        """Manage the clusters in `home` (default: as for `kvctl.connect`).
+
+        `open_cluster` returns the cluster with a given name. If another command holds a cluster's
+        lock, `notify` receives a message and the call waits for up to `lock_wait_s` seconds.
+        `command` is the name that other waiting commands see.
+        """
+        self.home = home_directory() if home is None else home.absolute()
+        caller = Caller(notify=notify or Caller().notify, lock_wait_s=lock_wait_s, command=command)
+        self.open_cluster = open_cluster or (
+            lambda name: ClusterManager(name=name, home=self.home, caller=caller)
+        )
 
     def __getattr__(self, name: str) -> Any:
         """What a cluster has of this name: a method, or its `members` or `network`."""

@@ -24,7 +24,7 @@ import msgspec
 
 from kvctl.autoscaler.policy import OUT, STAY, AutoscaleLaw, Decision, Sample, ServerLoad, load_of
 from kvctl.autoscaler.sampler import Sampler
-from kvctl.cluster.manager import Cluster
+from kvctl.cluster.manager import ClusterManager
 from kvctl.cluster.membership.change_request import joining, leaving
 from kvctl.cluster.monitoring.admin_client import NodeCommands
 from kvctl.cluster.node_selectors import nodes_by_center
@@ -39,7 +39,7 @@ SAMPLE_S: Final = 5.0
 RESTART_S: Final = 1.0
 
 
-def run_keeper(role: str, cluster: Cluster) -> None:
+def run_keeper(role: str, cluster: ClusterManager) -> None:
     """Run the watcher or the worker until autoscaling ends. `role`: `watcher` or `worker`."""
     if role == "worker":
         Worker(cluster).run()
@@ -47,7 +47,7 @@ def run_keeper(role: str, cluster: Cluster) -> None:
         watch(cluster)
 
 
-def is_wanted(cluster: Cluster) -> bool:
+def is_wanted(cluster: ClusterManager) -> bool:
     """Whether autoscaling is on. That no node runs may be for a moment only."""
     try:
         return cluster.config.autoscale.enabled
@@ -55,7 +55,7 @@ def is_wanted(cluster: Cluster) -> bool:
         return False
 
 
-def watch(cluster: Cluster) -> None:
+def watch(cluster: ClusterManager) -> None:
     """Start the worker again whenever it ends."""
     arguments = sys.argv[1:]
     arguments[arguments.index("watcher")] = "worker"
@@ -79,7 +79,7 @@ def busiest_center(config: ClusterConfig, servers: Sequence[ServerLoad]) -> str:
 class Worker:
     """Takes samples, and carries out the decisions of the law."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ClusterManager) -> None:
         self._cluster = cluster
         self._directory = cluster.directory
         self._sampler = Sampler()

@@ -29,8 +29,8 @@ from kvctl.terminal.output import DIAGRAMS, Output, OutputFormat
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
+    from kvctl.api import Cluster
     from kvctl.client import Client
-    from kvctl.cluster.manager import Cluster
     from kvctl.paths import ClusterDirectory
     from kvctl_node.config import ClusterConfig
 

@@ -18,9 +18,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, Self
 
-from kvctl._compat.supervisor import Supervisor
 from kvctl.client import Client, connect
 from kvctl.cluster.config.apply import change_settings
 from kvctl.cluster.config.up_options import UpOptions
@@ -53,14 +52,11 @@ from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.link_fault import LinkFault
 
-if TYPE_CHECKING:
-    from kvctl.check.verdict import Verdict
-
 REMEMBERED = 40
 """How many of its last requests a client keeps, for whoever looks into a failure."""
 
 
-class Cluster:
+class ClusterManager:
     """A cluster of the user's, by its name, or a new one in a temporary home.
 
     Methods take nodes as the commands do, `"n1", "n2"` or `"n1,n2"`; no name at all means every
@@ -128,7 +124,7 @@ class Cluster:
         self._first_quorum: QuorumConfig | None = None
         """The one that `start_all` found."""
 
-    def __enter__(self) -> Cluster:
+    def __enter__(self) -> Self:
         self.start_all()
         return self
 
@@ -237,11 +233,6 @@ class Cluster:
     def nodes(self) -> tuple[str, ...]:
         """The names of the nodes."""
         return self.config.names
-
-    @property
-    def supervisor(self) -> Supervisor:
-        """The same methods under the names of earlier releases."""
-        return Supervisor(self.home, lambda name: Cluster(name=name, home=self.home))
 
     def client(self, **options: Any) -> Client:
         """A new client, closed with the cluster. `options` are those of `kvctl.connect`."""
@@ -430,29 +421,6 @@ class Cluster:
     def wait(self, condition: str, *, timeout_s: float = 30.0) -> float:
         """Wait for what `kvctl wait` waits for; the seconds it took. Raises `WaitTimeoutError`."""
         return wait_for(self.directory, self.config, condition, timeout_s=timeout_s)
-
-    def check(
-        self,
-        workload: str = "register",
-        *,
-        faults: str = "none",
-        time: str = "10s",
-        seed: int = 0,
-        demand: str = "",
-        out: Path | str | None = None,
-    ) -> Verdict:
-        """Let clients work while things break, and judge what they saw, as `kvctl check -c` does.
-
-        A broken promise is a verdict, not an error. Files are kept only in `out`. Raises
-        `InvalidRequestError`, and `KvctlError` if a node is stopped or `out` cannot be written.
-        """
-        # A check acts through this class, and nobody else needs its checkers.
-        from kvctl.harness.api import verdict_on  # noqa: PLC0415
-
-        folder = None if out is None else Path(out)
-        return verdict_on(
-            self, workload, faults=faults, time=time, seed=seed, demand=demand, out=folder
-        )
 
     def running_pids(self) -> dict[str, int]:
         """Node → pid of those that have a process, paused ones included."""

@@ -20,8 +20,8 @@ from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S
 from kvctl_node.config.node_layout import LOG_FILE
 
 if TYPE_CHECKING:
+    from kvctl.api import Cluster
     from kvctl.client import GetResult
-    from kvctl.cluster.manager import Cluster
 
 CONFLICTS_MAX = 20_000
 """Maximum number of keys with siblings."""

@@ -18,7 +18,7 @@ from typing import Literal
 
 import msgspec
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl.demos.executor import variable_set
 from kvctl.demos.scenario import Scenario
 from kvctl.errors import ContradictionError

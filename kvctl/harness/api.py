@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from kvctl.check.verdict import Verdict
-from kvctl.cluster.manager import Cluster
+from kvctl.cluster.manager import ClusterManager
 from kvctl.harness.options import Plan
 from kvctl.harness.runner import run_check
 from kvctl.stores.fault_schedule import fault_kinds
@@ -14,7 +14,7 @@ from kvctl.text.durations import parse_duration
 
 
 def verdict_on(
-    cluster: Cluster | None,
+    cluster: ClusterManager | None,
     workload: str,
     *,
     faults: str,

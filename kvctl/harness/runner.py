@@ -15,7 +15,7 @@ from kvctl.check.history.history import History
 from kvctl.check.history.operation import HistoryLine
 from kvctl.check.history.recorder import Recorder
 from kvctl.check.verdict import Result, Verdict
-from kvctl.cluster.manager import Cluster
+from kvctl.cluster.manager import ClusterManager
 from kvctl.errors import NodeStartError, OutputError, UndecidedError, WaitTimeoutError
 from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import Plan
@@ -103,7 +103,7 @@ def run_check(
 @contextmanager
 def _opened(plan: Plan, cluster: str | None, home: Path | None) -> Iterator[Target]:
     if cluster is not None:
-        running = KvctlCluster(Cluster(name=cluster, home=home))
+        running = KvctlCluster(ClusterManager(name=cluster, home=home))
         running.check_answers()
         yield running
         return
@@ -113,7 +113,7 @@ def _opened(plan: Plan, cluster: str | None, home: Path | None) -> Iterator[Targ
             target.define()
             yield target
         return
-    own = Cluster(nodes=plan.nodes, r=plan.r, w=plan.w, mode=plan.mode, timeout_s=START_S)
+    own = ClusterManager(nodes=plan.nodes, r=plan.r, w=plan.w, mode=plan.mode, timeout_s=START_S)
     try:
         own.start_all()
     except (NodeStartError, WaitTimeoutError) as error:

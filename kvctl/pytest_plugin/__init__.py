@@ -38,8 +38,8 @@ from kvctl.pytest_plugin.factories import CLUSTER_FIXTURES, OPTIONS, RUNNING, SH
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from kvctl.api import Cluster
     from kvctl.check.verdict import Verdict
-    from kvctl.cluster.manager import Cluster
 
 kvctl_proc = factories.kvctl_proc()
 kvctl_client = factories.kvctl_client("kvctl_proc")

@@ -13,7 +13,7 @@ from kvctl.check.verdict import Result, Verdict, summary_lines
 from kvctl.harness.api import verdict_on
 
 if TYPE_CHECKING:
-    from kvctl.cluster.manager import Cluster
+    from kvctl.api import Cluster
 
 
 def checking(folder: Path, properties: list[tuple[str, object]]) -> Callable[..., Verdict]:

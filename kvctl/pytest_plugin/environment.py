@@ -13,8 +13,8 @@ from functools import partial
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cluster.environment import environment_of
-from kvctl.cluster.manager import Cluster
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.settings import HOST, GatewaySettings, read_settings
 

@@ -20,8 +20,8 @@ import pytest
 import kvctl
 
 if TYPE_CHECKING:
+    from kvctl.api import Cluster
     from kvctl.client import Client
-    from kvctl.cluster.manager import Cluster
 
 OPTIONS: dict[str, tuple[type[int] | type[str], str]] = {
     "nodes": (int, "Number of nodes in the shared cluster."),

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 
+from kvctl.api import Cluster
 from kvctl.cli.commands.faults import COLUMNS
 from kvctl.cli.commands.logs import format_event
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.monitoring.logs import events_told
 from kvctl.cluster.monitoring.models import UP
 from kvctl.terminal.output import cells_of

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from kvctl.check.guarantees import Guarantee
 from kvctl.client import Client
 from kvctl.cluster.config.explain import explain
-from kvctl.cluster.manager import Cluster
+from kvctl.cluster.manager import ClusterManager
 from kvctl.cluster.monitoring.models import STOPPED
 from kvctl.errors import UndecidedError, WaitTimeoutError
 from kvctl.stores.base import UNSEEN, Reading, Store
@@ -56,7 +56,7 @@ class KvctlCluster(Target):
     keeps_siblings = True
     fault_kinds = frozenset(FaultKind)
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ClusterManager) -> None:
         self._cluster = cluster
         config = cluster.config
         self.nodes = config.names

@@ -14,7 +14,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from kvctl.cluster.manager import Cluster
+from kvctl.cluster.manager import ClusterManager
 from kvctl.cluster.membership.change_request import joining, leaving
 from kvctl.cluster.membership.manager import Members
 from kvctl.cluster.monitoring.admin_connections import looks
@@ -36,7 +36,7 @@ MENDED_WITHIN_S = 15.0
 """A node with a slow disk answers late, and on a busy machine too late for one question."""
 
 
-def course_of(cluster: Cluster, fault: PlannedFault) -> Course:
+def course_of(cluster: ClusterManager, fault: PlannedFault) -> Course:
     """The course of any fault but `topology`. Raises `StoreError`."""
     match fault.kind:
         case FaultKind.PAUSE:
@@ -109,7 +109,7 @@ class Newcomers:
 # ------------------------------------------------------------------ the machine under a node
 
 
-def _simulate(cluster: Cluster, fault: PlannedFault) -> Course:
+def _simulate(cluster: ClusterManager, fault: PlannedFault) -> Course:
     """A wrong clock, a slow or a full disk."""
     [node] = fault.nodes
     wanted = MachineFault(
@@ -132,13 +132,13 @@ def _simulate(cluster: Cluster, fault: PlannedFault) -> Course:
     yield hits
 
 
-def _set(cluster: Cluster, node: str, fault: MachineFault) -> int:
+def _set(cluster: ClusterManager, node: str, fault: MachineFault) -> int:
     """Set a fault. Returns the hits of the previous one."""
     with cluster.asking() as nodes:
         return nodes.ask_one(node, MACHINE_FAULT, fault).hits
 
 
-def _damage(cluster: Cluster, fault: PlannedFault) -> Course:
+def _damage(cluster: ClusterManager, fault: PlannedFault) -> Course:
     [node] = fault.nodes
     with suppress(ClusterUnreachableError):  # a busy node dies in the turn that would answer
         _set(cluster, node, MachineFault(dies_at=AFTER_A_COMMIT))

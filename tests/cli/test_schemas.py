@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cli.commands.schema import SCHEMAS, schema_of
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.monitoring.models import NODE_STATES
 from tests.cli.cli_run import Command
 

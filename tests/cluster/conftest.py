@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 
 DEADLINE_S = 60.0
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock, call
@@ -9,7 +10,7 @@ from unittest.mock import Mock, call
 import pytest
 
 from kvctl._compat.supervisor import Supervisor
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl.errors import ClusterNotFoundError
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.stopped_cluster import make_cluster
@@ -56,3 +57,12 @@ def test_a_changed_setting_is_told_with_what_it_was(
     assert ("timing.suspect_after_ms", 6000) in [(one.name, one.after) for one in told]
     assert all(one.before != one.after for one in told)
     assert supervisor.set_at_start("shop", wanted) == ()
+
+
+def test_the_import_path_and_constructor_of_0_2_0_work(monkeypatch, tmp_path):
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+    make_cluster()
+    old = import_module("kvctl.cluster.supervisor").Supervisor
+    for supervisor in (old(tmp_path), old(), old(tmp_path, lock_wait_s=1.0, command="test")):
+        assert [summary.name for summary in supervisor.list_clusters()] == ["shop"]
+        assert supervisor.running_pids("shop") == {}

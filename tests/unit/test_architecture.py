@@ -50,13 +50,6 @@ OUTSIDE_FOR_KVCTL = (
     "kvctl_node.storage.migrations",  # bring the disks of stopped nodes to the present data format
     "kvctl_node.storage.offline_identity",  # reads what a stopped node's disk says of its past
 )
-OFFERED_LATE = {
-    "kvctl.cluster.manager": {
-        "kvctl.harness.api",
-        "kvctl.check.verdict",
-    }
-}
-"""The one way upward: a check acts through `Cluster`, and `Cluster.check` offers it."""
 NODE_ROOMS = (
     "__main__",
     "server",
@@ -141,7 +134,7 @@ def type_imports(package: str) -> dict[str, set[str]]:
     for name, path in known.items():
         taken = imports_of(path, for_types=True)
         modules = {one if one in known else one.rpartition(".")[0] for one in taken}
-        imported[name] = (modules & known.keys()) - OFFERED_LATE.get(name, set())
+        imported[name] = modules & known.keys()
     return imported
 
 

@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 from msgspec import Struct
 from msgspec.structs import asdict
 
+from kvctl.api import Cluster
 from kvctl.cli.commands.lifecycle import tells_what_runs
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.error_handler import shown_hint
@@ -18,7 +19,6 @@ from kvctl.cli.parameters import Between, Parameter, Seconds
 from kvctl.cli.render.faults import in_force_note
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.monitoring.models import DoctorFinding, UpReport
 from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.errors import ExitCode

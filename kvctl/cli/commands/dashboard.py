@@ -37,7 +37,7 @@ from kvctl_node.errors import InvalidRequestError
 if TYPE_CHECKING:
     from kvctl.analysis.feeds.live import ProcessSeen
     from kvctl.analysis.feeds.process_lookup import ProcessLookup
-    from kvctl.cluster.manager import Cluster
+    from kvctl.api import Cluster
 
 
 LOCK_WAIT_S = 10.0

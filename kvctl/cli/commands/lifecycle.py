@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated
 
+from kvctl.api import Cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
-from kvctl.cluster.manager import Cluster
 from kvctl.errors import ClusterNotFoundError
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration

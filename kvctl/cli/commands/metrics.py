@@ -10,9 +10,9 @@ from pathlib import Path
 from socket import gaierror
 from typing import Annotated
 
+from kvctl.api import Cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import refuse_together
-from kvctl.cluster.manager import Cluster
 from kvctl.errors import PortTakenError
 from kvctl.metrics.exposition import CLUSTER_METRICS, COUNTER, NODE_METRICS, TextFormat, exposition
 from kvctl.metrics.server import CONNECTIONS_MAX, ScrapeServer, parse_address

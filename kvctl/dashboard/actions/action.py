@@ -17,7 +17,7 @@ from kvctl.text.width import cut_middle, steady
 from kvctl_node.config import QuorumConfig
 
 if TYPE_CHECKING:
-    from kvctl.cluster.manager import Cluster
+    from kvctl.api import Cluster
 
 BRIEF_WIDTH = 40
 

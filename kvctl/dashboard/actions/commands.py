@@ -26,7 +26,7 @@ from kvctl.text.plural import counted
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl.cluster.manager import Cluster
+    from kvctl.api import Cluster
 
 Meaning = Action | str
 """An action on the cluster, or Textual's name of one of the application."""

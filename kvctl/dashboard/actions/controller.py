@@ -29,7 +29,7 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
-    from kvctl.cluster.manager import Cluster
+    from kvctl.api import Cluster
 
 ASK_AGAIN_S = 0.1
 """Time between attempts to ask somebody who is typing."""

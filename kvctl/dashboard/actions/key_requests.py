@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from kvctl.errors import KvctlError
 
 if TYPE_CHECKING:
+    from kvctl.api import Cluster
     from kvctl.client import Client, PutResult
-    from kvctl.cluster.manager import Cluster
 
 REQUEST_TIMEOUT_S = 3.0
 

@@ -16,7 +16,7 @@ from kvctl.text.plural import counted
 from kvctl_node.protocol.admin_messages import PlanAnswer
 
 if TYPE_CHECKING:
-    from kvctl.cluster.manager import Cluster
+    from kvctl.api import Cluster
     from kvctl.cluster.membership.change_request import WantedChange
 
 

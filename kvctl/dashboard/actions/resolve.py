@@ -25,7 +25,7 @@ from kvctl.text.plural import counted
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
-    from kvctl.cluster.manager import Cluster
+    from kvctl.api import Cluster
 
 PREVIEW_LINES_MAX = 12
 DROPS = "drop"

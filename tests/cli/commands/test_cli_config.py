@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kvctl.api import Cluster
 from kvctl.cluster.config.explain import explain, leaves_out_earlier_writes
-from kvctl.cluster.manager import Cluster
 from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.loader import load_config

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl.gateway.settings import SETTINGS_FILE, GatewaySettings, write_settings
 from kvctl.paths import ClusterDirectory
 from kvctl_node.runtime.curve_keys import create_keys

@@ -10,10 +10,10 @@ from unittest.mock import Mock, call
 import msgspec
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle import nodes as single_nodes
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.monitoring.models import (
     ClusterStatus,
     ClusterSummary,

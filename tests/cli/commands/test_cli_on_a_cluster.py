@@ -14,8 +14,8 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.bench import runner
-from kvctl.cluster.manager import Cluster
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import IndeterminateError

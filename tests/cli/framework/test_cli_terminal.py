@@ -6,8 +6,8 @@ import json
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cluster.faults.injection import Healed, Network
-from kvctl.cluster.manager import Cluster
 from kvctl.paths import ClusterDirectory
 from kvctl.terminal.output import VALUE_SHOWN_CHARS, Output, OutputFormat, Table
 from kvctl.text.escaping import printable

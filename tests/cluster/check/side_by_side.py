@@ -24,11 +24,11 @@ from typing import NamedTuple, cast
 
 import psutil
 
+from kvctl.api import Cluster
 from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.runner import remove_keys
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client import Client
-from kvctl.cluster.manager import Cluster
 from kvctl.stores.client_adapter import StoreClient, connect_to
 from tests.cluster.check.cassandra_nodes import cassandra_cluster
 from tests.cluster.check.external_stores import working_in

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.check import Result, Verdict
-from kvctl.cluster.manager import Cluster
 from kvctl.stores.fault_schedule import DiskHarm, FaultKind, PlannedFault
 from kvctl.stores.native_faults import course_of
 from kvctl_node.errors import InvalidRequestError

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.client import Client
 from kvctl.cluster.faults.injection import FaultOptions
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.state.lock import hold_lock
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfig, TimingConfig
 from kvctl_node.config.node_layout import FAULTS_FILE

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.check import Guarantee, Result
 from kvctl.check.verdict import Verdict
-from kvctl.cluster.manager import Cluster
 from kvctl.harness.options import Plan
 from kvctl.harness.runner import run_check
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, TimingConfig

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 import pytest
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 Eventually = Callable[[Callable[[], object]], None]

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cluster.home import Home
-from kvctl.cluster.manager import Cluster
 from kvctl.errors import NodeStartError
 from tests.cli.cli_run import Command
 

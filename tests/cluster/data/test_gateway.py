@@ -14,9 +14,9 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from kvctl.api import Cluster
 from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle.sidecars import find_gateway
-from kvctl.cluster.manager import Cluster
 from kvctl.errors import NodeStartError, PortTakenError
 from kvctl.gateway.settings import GatewaySettings, read_settings, write_settings
 from kvctl_node.runtime.fd_limits import allow_connections

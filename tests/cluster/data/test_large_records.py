@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.client import Client
-from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import OverloadedError, TooLargeError
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl.transfer.entries import Entry, LoadedRecord
 from kvctl.transfer.loader import Loader
 from tests.cluster.command_process import start_kvctl

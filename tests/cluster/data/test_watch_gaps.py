@@ -6,8 +6,8 @@ import re
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cli.commands.watch import ChangeFeed
-from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EVENT_FILE
 from tests.cli.cli_run import Command

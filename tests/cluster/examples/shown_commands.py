@@ -28,8 +28,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from kvctl.api import Cluster
 from kvctl.cluster.home import Home
-from kvctl.cluster.manager import Cluster
 from tests.cluster.examples.masking import agrees
 from tests.dashboard.end_to_end.terminal import Terminal
 from tests.ports import free_ports

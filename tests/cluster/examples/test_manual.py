@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from tests.cluster.examples.__main__ import PAGES, README
 from tests.cluster.examples.shown_commands import (
     check_page,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from tests.cluster.examples.shown_commands import check_page, has_own_cluster
 from tests.cluster.examples.test_manual import TEXTS
 

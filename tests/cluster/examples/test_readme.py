@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from tests.cluster.examples.__main__ import PAGES, README
 from tests.cluster.examples.shown_commands import check_page
 

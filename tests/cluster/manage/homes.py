@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from kvctl.api import Cluster
 from kvctl.client import Client, connect
 from kvctl.cluster.config.up_options import UpOptions
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.processes.discovery import FoundNode, find_nodes
 
 

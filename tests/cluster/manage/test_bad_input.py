@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterator
 import pytest
 import zmq
 
+from kvctl.api import Cluster
 from kvctl.client import Client
 from kvctl.cluster.home import Home
-from kvctl.cluster.manager import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.errors import OverloadedError
 from kvctl_node.protocol.status import TransportSnapshot

@@ -15,11 +15,11 @@ from unittest import mock
 import pytest
 from msgspec.structs import replace
 
+from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle import nodes as single_nodes
 from kvctl.cluster.lifecycle import up_down
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.processes.discovery import find_deferred, find_nodes
 from kvctl.cluster.processes.ports import choose_ports
 from kvctl.cluster.state.registry import DeferredAction, Registry
@@ -178,7 +178,7 @@ def test_all_clusters_of_a_temporary_home_end_with_it() -> None:
 
 FOREGROUND = """
 import sys, pathlib
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.errors import exit_code_of
 try:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl.dashboard.actions.key_requests import (
     ChangedMeanwhileError,
     settle_versions,

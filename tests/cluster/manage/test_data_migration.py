@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.client import connect
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.state.lock import Caller
 from kvctl.errors import HomeError
 from kvctl_node.storage.migrations import FORMAT_VERSION

@@ -12,9 +12,9 @@ import msgspec
 import psutil
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.lifecycle import nodes as single_nodes
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.monitoring.admin_client import NodeCommands
 from kvctl.cluster.processes.discovery import ProcessIdentity, end_processes, find_deferred
 from kvctl.cluster.state.locked_state import HeldState

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psutil
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.runtime.fd_limits import client_files, node_files
 

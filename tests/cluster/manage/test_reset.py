@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cluster.faults.injection import Healed
-from kvctl.cluster.manager import Cluster
 
 
 def test_reset_heals_the_links_of_a_paused_node_before_it_returns(

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.membership.change_request import joining
 from tests.cluster.fast_timing import quick
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.processes import spawn, version_skew
 from kvctl.cluster.processes.discovery import end_processes, find_deferred
 from kvctl.cluster.processes.version_skew import THIS, Release

@@ -14,7 +14,7 @@ import psutil
 import pytest
 from aiohttp import web
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl.cluster.monitoring.models import UP
 from tests.cluster.command_process import start_kvctl
 from tests.dashboard.end_to_end.browser import (

@@ -16,8 +16,8 @@ import pyte
 import pytest
 
 from kvctl.analysis.feeds.recorder import Recorder
+from kvctl.api import Cluster
 from kvctl.cli.app import main
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.monitoring.models import DEAD, UP
 from kvctl.terminal.tty import check_terminal
 from kvctl_node.errors import InvalidRequestError

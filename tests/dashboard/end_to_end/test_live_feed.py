@@ -20,7 +20,7 @@ from kvctl.analysis.model.connectivity import conditions_of
 from kvctl.analysis.model.observation import NodeAnswered, NodeSilent, Observation, ProcessWord
 from kvctl.analysis.model.reducer import reduce
 from kvctl.analysis.model.state import ClusterView, Condition
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl.cluster.processes import version_skew
 from kvctl_node import VERSION
 from kvctl_node.protocol.events import NodeEvent, read_event

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.check.guarantees import Guarantee
-from kvctl.cluster.manager import Cluster
 from kvctl.errors import UndecidedError
 from kvctl.paths import cluster_directory
 from kvctl.stores.native import KvctlCluster, promises_of

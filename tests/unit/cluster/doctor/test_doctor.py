@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from kvctl.cluster.manager import Cluster
+from kvctl.api import Cluster
 from kvctl.cluster.state.lock import hold_lock
 from kvctl.cluster.state.registry import ClusterRun, NodeRun, Registry
 from kvctl.errors import HomeError

@@ -14,8 +14,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cluster.home import Home
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.processes import orphans
 from kvctl.cluster.processes.discovery import ProcessState, find_deferred, start_time_s, state_of
 from kvctl.cluster.processes.orphans import clear_place

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.lifecycle.up_down import _opened
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.state.lock import hold_lock
 from kvctl.errors import ClusterNotFoundError, HomeError, PortTakenError
 from kvctl.paths import cluster_directory

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from kvctl.api import Cluster
 from kvctl.autoscaler.daemon import is_wanted
 from kvctl.cluster.config.diff import with_capacities
 from kvctl.cluster.config.up_options import UpOptions, new_config
-from kvctl.cluster.manager import Cluster
 from kvctl.cluster.membership.change_request import reweighing
 from kvctl.cluster.membership.finalize import _follow_capacities, _follow_quorum, discard_node
 from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
