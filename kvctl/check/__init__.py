@@ -1,28 +1,25 @@
-"""Checking a history from Python; the history of any store will do.
+"""Check a history of operations against consistency guarantees.
 
-from kvctl.check import History, check
+The history can come from any key-value store:
 
-verdict = check(History.read("history.jsonl"), "register", promised=["linearizability"])
-print(verdict.result, verdict.why)
+    from kvctl.check import History, check
 
-Checking a store: from recorded operations to a verdict.
+    verdict = check(History.read("history.jsonl"), "register", promised=["linearizability"])
+    print(verdict.result, verdict.why)
 
-The path of one operation:
+The names in `__all__` are public. The submodules are internal, and `analyze.check` uses them in
+this order:
 
-1. `history`: a client records its operation twice, when it begins and when it ends. `HistoryLine`
-   is one record, `Operation` a pair of them, `History` all of them, validated. Histories are read
-   and written as JSON Lines, and as EDN for Jepsen's tools.
-2. `models`: what the operations mean: a register, a set, a cart, a counter, a list.
-3. `checkers`: one file for each kind of guarantee, from durability to linearizability. Each checks
-   a history with a model and returns a `Finding`.
-4. `verdict`: findings, promises and faults together: valid, invalid or unknown, and why.
-   `guarantees` names what can be promised.
+1. `history` parses and validates the input, in JSON or in Jepsen's EDN. A client records two
+   `HistoryLine`s for each operation, the invocation and the completion, and `History` pairs them
+   into an `Operation`.
+2. `models` defines the semantics of a register, a set, a cart, a counter and a list.
+3. `checkers` tests the history against the model, and returns a `Finding` for each guarantee in
+   `guarantees`. `shrink` minimizes counterexamples.
+4. `verdict` combines the findings, the required guarantees and the faults into a `Verdict`.
 
-`judgement` calls them in this order. None of these knows kvctl's clusters or clients, so any
-store's history can be checked (`kvctl.check`).
-
-`run` makes a history: clients work on one of the `targets` while faults are injected. `report`
-presents the verdict.
+This package does not depend on kvctl's clusters or clients. `kvctl.harness` produces histories by
+running clients against one of the `kvctl.stores` while it injects faults.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""From a history, a model and a list of guarantees to a verdict."""
+"""The `check` function, which runs the checkers on a history and returns a verdict."""
 
 from __future__ import annotations
 
@@ -32,12 +32,27 @@ def check(
     promised: Collection[str] | str | None = None,
     states_max: int = STATES_MAX,
 ) -> Verdict:
-    """Run all checkers that fit the workload, and judge by the promised guarantees.
+    """Check a history against consistency guarantees.
 
-    `workload`: a name of `MODELS`; `promised`: names of `Guarantee`, by default linearizability and
-    all else that the history can show; `states_max`: limits the search for linearizability. Raises
-    `InvalidRequestError` on an unknown name, and `HistoryError` if an operation does not fit the
-    workload.
+    Every checker that applies to the workload runs, but only the required guarantees determine the
+    result. A violation is reported in the verdict; it does not raise an exception.
+
+    Args:
+        history: The operations to check.
+        workload: The data model of the operations: `register`, `set`, `cart`, `counter` or
+            `append`.
+        promised: The required guarantees, as one name or a collection of names (see `Guarantee`).
+            The default is linearizability and every other guarantee that the history exercises.
+            A guarantee that has no checker for this workload or history is ignored.
+        states_max: The maximum number of states that the linearizability search visits, across
+            all keys. At the limit, that finding is `unknown` unless it already has a violation.
+
+    Returns:
+        The verdict, with a `Finding` for each guarantee that was checked.
+
+    Raises:
+        InvalidRequestError: `workload` or a name in `promised` is unknown.
+        HistoryError: The workload does not support one of the operations or its value.
     """
     model = MODELS.get(workload)
     if model is None:
@@ -45,31 +60,38 @@ def check(
             f"unknown workload {workload!r}", hint=f"choose one of: {', '.join(MODELS)}"
         )
     names = (promised,) if isinstance(promised, str) else promised or ()
-    demanded = frozenset(guarantee_named(name) for name in names)
-    if misfits := [(one, why) for one in history.operations if (why := model.misfit(one))]:
-        numbers = dict(zip((one.index for one in history.lines), history.line_numbers, strict=True))
+    required = frozenset(guarantee_named(name) for name in names)
+    if invalid := [(op, reason) for op in history.operations if (reason := model.misfit(op))]:
+        line_numbers = dict(
+            zip((op.index for op in history.lines), history.line_numbers, strict=True)
+        )
         raise HistoryError.from_problems(
-            (Problem(numbers[one.invoked], f"invalid {one.f}", why) for one, why in misfits),
+            (
+                Problem(line_numbers[op.invoked], f"invalid {op.f}", reason)
+                for op, reason in invalid
+            ),
             hint=f"specify the workload that produced the history: {', '.join(MODELS)}",
         )
-    accounts = [KeyAccount(model, key, found) for key, found in history.by_key.items()]
-    by_value = _by_elements(accounts) if model.has_elements else check_totals(accounts)
-    findings = [
-        *(_less_the_unread(finding, accounts) for finding in by_value),
-        check_convergence(history, accounts),
-        check_linearizability(accounts, Budget(states_max)),
+    subhistories = [
+        KeyAccount(model, key, operations) for key, operations in history.by_key.items()
     ]
-    if any(one.transaction is not None for one in history.operations):
-        findings.append(check_serializability(history, accounts))
+    by_value = _by_elements(subhistories) if model.has_elements else check_totals(subhistories)
+    findings = [
+        *(_less_the_unread(finding, subhistories) for finding in by_value),
+        check_convergence(history, subhistories),
+        check_linearizability(subhistories, Budget(states_max)),
+    ]
+    if any(op.transaction is not None for op in history.operations):
+        findings.append(check_serializability(history, subhistories))
     if promised is None:
-        shown = {finding.guarantee for finding in findings if finding.looked_at}
-        return conclude(history, findings, frozenset({Guarantee.LINEARIZABILITY, *shown}))
+        exercised = {finding.guarantee for finding in findings if finding.looked_at}
+        return conclude(history, findings, frozenset({Guarantee.LINEARIZABILITY, *exercised}))
     applicable = {finding.guarantee for finding in findings}
-    return conclude(history, findings, demanded & applicable)
+    return conclude(history, findings, required & applicable)
 
 
 def guarantee_named(name: str) -> Guarantee:
-    """Raises `InvalidRequestError` if there is none."""
+    """Return the guarantee called `name`. Raise `InvalidRequestError` if the name is unknown."""
     try:
         return Guarantee(name)
     except ValueError as error:
@@ -79,17 +101,17 @@ def guarantee_named(name: str) -> Guarantee:
 
 
 def _less_the_unread(finding: Finding, accounts: Sequence[KeyAccount]) -> Finding:
-    """A guarantee about the final state is undecided if all final reads of a key failed."""
+    """Mark a finding about the final state as inconclusive if a key has no final read."""
     if finding.guarantee not in (Guarantee.DURABILITY, Guarantee.DELETES) or not finding.looked_at:
         return finding
-    unread = [account.key for account in accounts if account.was_left_unread]
+    unread = [subhistory.key for subhistory in accounts if subhistory.was_left_unread]
     if unread:
         finding.gave_up = f"no final read of key {unread[0]} succeeded"
     return finding
 
 
 def _by_elements(accounts: Sequence[KeyAccount]) -> list[Finding]:
-    """The findings that need distinct values: each was written only once."""
+    """Run the checkers that need unique values. They give up if a value was written twice."""
     findings = [
         check_durability(accounts),
         check_refusals(accounts),
@@ -99,9 +121,9 @@ def _by_elements(accounts: Sequence[KeyAccount]) -> list[Finding]:
         check_siblings(accounts),
     ]
     if accounts and accounts[0].model.may_return:
-        findings = [one for one in findings if one.guarantee is not Guarantee.DELETES]
-    repeated = [account for account in accounts if account.repeated is not None]
-    if not repeated:
+        findings = [finding for finding in findings if finding.guarantee is not Guarantee.DELETES]
+    duplicated = [subhistory for subhistory in accounts if subhistory.repeated is not None]
+    if not duplicated:
         return findings
-    why = f"the value {repeated[0].repeated} was written twice to key {repeated[0].key}"
-    return [Finding(finding.guarantee, 0, gave_up=why) for finding in findings]
+    reason = f"the value {duplicated[0].repeated} was written twice to key {duplicated[0].key}"
+    return [Finding(finding.guarantee, 0, gave_up=reason) for finding in findings]

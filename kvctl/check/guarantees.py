@@ -1,4 +1,4 @@
-"""The guarantees by name. Each has a checker; a run selects those that count."""
+"""The names and definitions of the guarantees that can be checked."""
 
 from __future__ import annotations
 
@@ -6,7 +6,11 @@ from enum import StrEnum
 
 
 class Guarantee(StrEnum):
-    """The names for `--demand`, and in the findings of a verdict."""
+    """A consistency guarantee that `check` can test.
+
+    Each member is a string, such as `"read-your-writes"`, that `check(promised=...)` and
+    `kvctl check --demand` accept. `GUARANTEES` has the definitions.
+    """
 
     DURABILITY = "durability"
     REFUSALS = "refusals"
@@ -34,4 +38,4 @@ GUARANTEES: dict[Guarantee, str] = {
     Guarantee.LINEARIZABILITY: "Operations on a key appear to run atomically, in real-time order.",
     Guarantee.SERIALIZABILITY: "Multi-step transactions appear to run in some serial order.",
 }
-"""One sentence about each."""
+"""A one-sentence definition of each guarantee."""

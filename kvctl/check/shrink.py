@@ -1,7 +1,7 @@
-"""Leaves out whatever is not needed to show something.
+"""Minimization of a failing input by delta debugging.
 
-This is delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input",
-2002): half of the parts are left out at first, then quarters, down to single ones.
+The algorithm tries to remove halves of the input, then quarters, and so on down to single parts.
+Source: Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002.
 """
 
 from __future__ import annotations
@@ -13,22 +13,22 @@ Part = TypeVar("Part")
 
 
 def fewest(parts: Sequence[Part], suffices: Callable[[Sequence[Part]], bool]) -> list[Part]:
-    """Some of the parts, in their order, for which `suffices` still holds, as it does for all.
+    """Return a small subsequence of `parts` that still satisfies `predicate`.
 
-    If it holds for more parts wherever it holds for fewer, no single one can be left out. Else a
-    second call may leave out more.
+    The predicate must hold for all of `parts`. If it is monotonic (adding parts never makes it
+    false), no single part can be removed from the result. Otherwise, a second call may remove more.
     """
-    left = list(parts)
-    size = max(1, len(left) // 2)
-    while left:
+    remaining = list(parts)
+    size = max(1, len(remaining) // 2)
+    while remaining:
         start = 0
-        while start < len(left):
-            fewer = left[:start] + left[start + size :]
-            if suffices(fewer):
-                left = fewer
+        while start < len(remaining):
+            candidate = remaining[:start] + remaining[start + size :]
+            if suffices(candidate):
+                remaining = candidate
             else:
                 start += size
         if size == 1:
             break
         size //= 2
-    return left
+    return remaining

@@ -1,8 +1,8 @@
-"""From findings to a verdict: valid, invalid or unknown, with the reason.
+"""Findings, and the verdict that combines them: valid, invalid or unknown.
 
-A run is invalid if a promised guarantee was violated. Guarantees that are not promised are checked
-and reported, but do not change the verdict. A run that proves nothing is unknown, never valid: it
-had no operation, none was acknowledged, a fault hit nothing, or a checker gave up.
+A run is invalid if it violated a required guarantee. Other guarantees are checked and reported, but
+do not affect the verdict. A run that proves nothing is unknown, never valid: it had no operations,
+none was acknowledged, a fault had no effect, or a checker gave up.
 """
 
 from __future__ import annotations
@@ -17,12 +17,16 @@ from kvctl.check.history.history import History
 from kvctl.check.history.operation import Fault, Operation, Outcome
 
 VIOLATIONS_MAX = 20
-"""Maximum violations kept for each guarantee; all are counted."""
+"""The maximum number of violations stored for each guarantee. All violations are counted."""
 VIOLATIONS_TOLD = 3
 
 
 class Result(StrEnum):
-    """The result of a run, or of one finding."""
+    """The result of a `Verdict` or of a single `Finding`.
+
+    `VALID` means that the guarantees held, and `INVALID` that at least one was violated. `UNKNOWN`
+    means that no violation was found but the check is inconclusive.
+    """
 
     VALID = "valid"
     INVALID = "invalid"
@@ -30,65 +34,93 @@ class Result(StrEnum):
 
 
 class Violation(NamedTuple):
-    """A violated guarantee, with the operations that show it."""
+    """One violation of a guarantee, with the operations that demonstrate it."""
 
     guarantee: Guarantee
+    """The guarantee that was violated."""
     key: str | None
+    """The affected key, or None for a store-wide violation or a single-key history."""
     what: str
-    """One sentence."""
+    """A one-sentence description of the violation."""
     operations: tuple[Operation, ...]
+    """The operations that demonstrate the violation. Empty if the store failed to converge."""
 
     def to_json(self) -> dict[str, Any]:
-        """An item of the verdict's `violations`; operations by the index at which they began."""
+        """Return the violation as a JSON-serializable dictionary.
+
+        The keys are `guarantee`, `key`, `what` and `operations`. Each operation is represented by
+        the history index of its invocation.
+        """
         return {
             "guarantee": str(self.guarantee),
             "key": self.key,
             "what": self.what,
-            "operations": [one.invoked for one in self.operations],
+            "operations": [op.invoked for op in self.operations],
         }
 
 
 @dataclass
 class Finding:
-    """The result of one checker, which counts here while it works."""
+    """The result of checking one guarantee."""
 
     guarantee: Guarantee
+    """The guarantee that was checked."""
     looked_at: int = 0
-    """Number of operations that it could judge."""
+    """The number of operations that the checker examined."""
     violations: list[Violation] = field(default_factory=list)
+    """The first 20 violations."""
     violated: int = 0
-    """Number of violations, also those not kept."""
+    """The total number of violations, including those omitted from `violations`."""
     gave_up: str = ""
-    """Why it could not judge all operations, as a clause."""
+    """The reason that the checker could not examine every operation, or "" if it could."""
 
     def add(self, key: str | None, what: str, *operations: Operation) -> None:
-        """Count a violation; the first few are kept."""
+        """Count a violation, and store it unless `violations` is full.
+
+        Args:
+            key: The affected key, or None if the violation is not about a named key.
+            what: A one-sentence description.
+            *operations: The operations that demonstrate the violation.
+        """
         self.violated += 1
         if len(self.violations) < VIOLATIONS_MAX:
             self.violations.append(Violation(self.guarantee, key, what, operations))
 
     @property
     def result(self) -> Result:
-        """Invalid with any violation; unknown if not all operations could be judged."""
+        """The result for this guarantee.
+
+        It is `INVALID` if there is a violation. Otherwise, it is `UNKNOWN` if the checker gave up
+        or examined no operations, and `VALID` if it finished.
+        """
         if self.violations:
             return Result.INVALID
         return Result.UNKNOWN if self.gave_up or not self.looked_at else Result.VALID
 
 
 class Verdict(NamedTuple):
-    """The verdict on a history."""
+    """The outcome of checking a history, as `check` returns it."""
 
     result: Result
+    """`INVALID` if a required guarantee was violated, and `VALID` if all of them held.
+
+    The result is `UNKNOWN` if the history proves nothing: no operation was acknowledged, a kind of
+    fault had no effect, or a required guarantee was not exercised or could not be fully checked.
+    """
     why: str
+    """A one-sentence explanation of the result."""
     findings: tuple[Finding, ...]
+    """A finding for each guarantee that was checked, whether or not it was required."""
     promised: frozenset[Guarantee]
+    """The required guarantees, which determine the result."""
     operations: dict[str, int]
-    """The number of operations with `ok`, `fail` and `info`."""
+    """The number of operations with each outcome, under the keys `ok`, `fail` and `info`."""
     faults: tuple[Fault, ...]
+    """The faults in the history, in the order in which they began."""
 
     @property
     def violations(self) -> tuple[Violation, ...]:
-        """The violations of promised guarantees."""
+        """The stored violations of required guarantees. See `findings` for the others."""
         return tuple(
             violation
             for finding in self.findings
@@ -97,7 +129,10 @@ class Verdict(NamedTuple):
         )
 
     def to_json(self) -> dict[str, Any]:
-        """What `kvctl check -o json` prints."""
+        """Return the JSON-serializable dictionary that `kvctl check -o json` prints.
+
+        The keys are `verdict`, `why`, `operations`, `faults`, `violations` and `guarantees`.
+        """
         return {
             "verdict": str(self.result),
             "why": self.why,
@@ -120,7 +155,7 @@ class Verdict(NamedTuple):
 
 
 def summary_lines(verdict: Verdict) -> Iterator[str]:
-    """For people: the verdict, then its figures and violations."""
+    """Yield the lines of a text summary: the result, the counts and the first violations."""
     yield f"{verdict.result}: {verdict.why}"
     counts = ", ".join(f"{number:,} {name}" for name, number in verdict.operations.items())
     hits = ", ".join(f"{kind} {number:,}" for kind, number in hits_of(verdict.faults).items())
@@ -128,7 +163,9 @@ def summary_lines(verdict: Verdict) -> Iterator[str]:
     yield f"messages or processes affected by faults: {hits}" if hits else "faults: none"
     for violation in verdict.violations[1:VIOLATIONS_TOLD]:
         yield f"another {violation.guarantee} violation: {violation.what}"
-    violated = sum(one.violated for one in verdict.findings if one.guarantee in verdict.promised)
+    violated = sum(
+        finding.violated for finding in verdict.findings if finding.guarantee in verdict.promised
+    )
     if violated > VIOLATIONS_TOLD:
         yield f"violations not shown: {violated - VIOLATIONS_TOLD:,}"
 
@@ -177,7 +214,9 @@ def hits_of(faults: Sequence[Fault]) -> dict[str, int]:
 def conclude(
     history: History, findings: Sequence[Finding], promised: frozenset[Guarantee]
 ) -> Verdict:
-    result, why = _conclusion(history, [one for one in findings if one.guarantee in promised])
+    result, why = _conclusion(
+        history, [finding for finding in findings if finding.guarantee in promised]
+    )
     return Verdict(
         result=result,
         why=why,
@@ -189,26 +228,31 @@ def conclude(
 
 
 def _conclusion(history: History, findings: Sequence[Finding]) -> tuple[Result, str]:
-    broken = [finding for finding in findings if finding.result is Result.INVALID]
-    if broken:
-        return Result.INVALID, f"{broken[0].guarantee} was violated: {broken[0].violations[0].what}"
+    violated = [finding for finding in findings if finding.result is Result.INVALID]
+    if violated:
+        return (
+            Result.INVALID,
+            f"{violated[0].guarantee} was violated: {violated[0].violations[0].what}",
+        )
     if not history.operations:
         return Result.UNKNOWN, "The history contains no operations."
-    if all(one.final or one.outcome is not Outcome.OK for one in history.operations):
+    if all(op.final or op.outcome is not Outcome.OK for op in history.operations):
         return Result.UNKNOWN, "No operation was acknowledged."
-    missed = [kind for kind, hits in hits_of(history.faults).items() if not hits]
-    if missed:
-        errors = [fault.error for fault in history.faults if fault.kind in missed and fault.error]
+    ineffective = [kind for kind, hits in hits_of(history.faults).items() if not hits]
+    if ineffective:
+        errors = [
+            fault.error for fault in history.faults if fault.kind in ineffective and fault.error
+        ]
         reason = f": {errors[0].rstrip('.')}" if errors else ""
-        faults = "fault" if len(missed) == 1 else "faults"
-        return Result.UNKNOWN, f"The {_listed(missed)} {faults} had no effect{reason}."
+        faults = "fault" if len(ineffective) == 1 else "faults"
+        return Result.UNKNOWN, f"The {_listed(ineffective)} {faults} had no effect{reason}."
     gave_up = [finding for finding in findings if finding.gave_up]
     if gave_up:
         first = gave_up[0]
         return Result.UNKNOWN, f"The {first.guarantee} check is inconclusive: {first.gave_up}."
-    unseen = [str(finding.guarantee) for finding in findings if not finding.looked_at]
-    if unseen or not findings:
-        untested = ", ".join(unseen) or "a required guarantee"
+    unexercised = [str(finding.guarantee) for finding in findings if not finding.looked_at]
+    if unexercised or not findings:
+        untested = ", ".join(unexercised) or "a required guarantee"
         return Result.UNKNOWN, f"The history contains no operations that test {untested}."
     held = ", ".join(str(finding.guarantee) for finding in findings)
     return Result.VALID, f"All required guarantees held: {held}."

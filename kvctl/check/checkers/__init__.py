@@ -1,9 +1,8 @@
-"""One file for each kind of guarantee.
+"""The checkers, which each test a history for a guarantee and return a `Finding`.
 
-* `accounting`: which changes a read accounts for.
-* `reads`: what follows from that: for every read, for the last ones, and for those of one client.
-* `totals`: the same promises for a counter, as bounds.
-* `linearizability`: one order of all operations on a key, as if there were one copy; or a
-  few for which there is none. `fewest_parts` leaves out the others.
-* `transaction_order`: one order of all transactions, over all keys.
+* `supersession`: the operations on one key, and the changes that each read accounts for.
+* `reads`: guarantees about individual reads, final reads and client sessions.
+* `counter`: the same guarantees for counters, expressed as bounds on the sum.
+* `linearizability`: the search for a valid order of the operations on a key.
+* `serializability`: the search for dependency cycles among transactions, across all keys.
 """

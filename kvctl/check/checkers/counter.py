@@ -1,12 +1,12 @@
-"""The guarantees of a counter, as bounds on the sums that it returns.
+"""Checks for counters, expressed as bounds on the sum that a read returns.
 
-A sum does not show single additions, but it must lie between two bounds:
+A sum does not reveal individual increments, but it must lie between two bounds:
 
-    additions acknowledged before the read began  ≤  sum  ≤  additions begun before it ended,
-                                                             without refused ones
+    increments acknowledged    ≤  sum  ≤  increments invoked before the read completed,
+    before the read began                 excluding rejected ones
 
-A sum below the lower bound misses an addition; after convergence, that addition is lost. A sum
-above the upper bound counts an addition twice, or one that was refused.
+A sum below the lower bound is missing an increment; after convergence, that increment is lost. A
+sum above the upper bound includes a rejected increment or counts an increment twice.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from kvctl.check.verdict import Finding
 
 
 class RunningSum:
-    """Sums of additions up to an index."""
+    """Prefix sums of increments, built from (history index, amount) pairs."""
 
     def __init__(self, additions: Iterable[tuple[int, int]]) -> None:
         ordered = sorted(additions)
@@ -30,52 +30,53 @@ class RunningSum:
         self._sums = [0, *accumulate(amount for _, amount in ordered)]
 
     def before(self, index: int) -> int:
-        """The sum of additions with a lower index."""
+        """Return the sum of the increments that precede `index` in the history."""
         return self._sums[bisect_left(self._indices, index)]
 
 
 def check_totals(accounts: Iterable[KeyAccount]) -> list[Finding]:
-    """Durability, refusals, recency and monotonic reads of counters."""
+    """Check counters for durability, rejected writes, recency and monotonic reads."""
     lost, excess = Finding(Guarantee.DURABILITY), Finding(Guarantee.REFUSALS)
-    stale, back = Finding(Guarantee.RECENCY), Finding(Guarantee.MONOTONIC_READS)
-    for account in accounts:
-        additions = [change.operation for change in account.changes]
-        begun = RunningSum((one.invoked, one.value) for one in additions)
+    stale, monotonic = Finding(Guarantee.RECENCY), Finding(Guarantee.MONOTONIC_READS)
+    for subhistory in accounts:
+        increments = [change.operation for change in subhistory.changes]
+        invoked = RunningSum((op.invoked, op.value) for op in increments)
         acknowledged = RunningSum(
-            (one.completed, one.value) for one in additions if one.completed is not None
+            (op.completed, op.value) for op in increments if op.completed is not None
         )
-        for read in account.reads:
+        for read in subhistory.reads:
             assert read.completed is not None
             total = read.value or 0
-            least, most = acknowledged.before(read.invoked), begun.before(read.completed)
-            for finding in (stale, lost) if read.final and account.was_changed else (stale,):
+            lower, upper = acknowledged.before(read.invoked), invoked.before(read.completed)
+            for finding in (stale, lost) if read.final and subhistory.was_changed else (stale,):
                 finding.looked_at += 1
-                if total < least:
-                    what = (
-                        f"process {read.process} read {total} after increments totaling {least} "
+                if total < lower:
+                    message = (
+                        f"process {read.process} read {total} after increments totaling {lower} "
                         "were acknowledged."
                     )
-                    finding.add(account.key, what, read)
+                    finding.add(subhistory.key, message, read)
             excess.looked_at += 1
-            if total > most:
-                what = (
-                    f"process {read.process} read {total}, but the increments total at most {most}."
+            if total > upper:
+                message = (
+                    f"process {read.process} read {total}, but the increments total at most "
+                    f"{upper}."
                 )
-                excess.add(account.key, what, read)
-        _check_order(back, account.key, account.reads)
-    return [lost, excess, stale, back]
+                excess.add(subhistory.key, message, read)
+        _check_order(monotonic, subhistory.key, subhistory.reads)
+    return [lost, excess, stale, monotonic]
 
 
 def _check_order(finding: Finding, key: str | None, reads: Sequence[Operation]) -> None:
     last: dict[int | str, Operation] = {}
     for read in reads:
-        before = last.get(read.process)
-        if before is not None:
+        previous = last.get(read.process)
+        if previous is not None:
             finding.looked_at += 1
-            if (read.value or 0) < (before.value or 0):
-                what = (
+            if (read.value or 0) < (previous.value or 0):
+                message = (
                     f"process {read.process} read {read.value or 0} after it had already read "
-                    f"{before.value}."
+                    f"{previous.value}."
                 )
-                finding.add(key, what, before, read)
+                finding.add(key, message, previous, read)
         last[read.process] = read

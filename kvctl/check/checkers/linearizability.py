@@ -1,25 +1,27 @@
-"""Linearizability: is there an order of all operations on a key that one copy could have given?
+"""The linearizability checker.
 
-If one operation was over before another began, it must come first in that order. Every answer must
-be the one that a single copy would have given (Herlihy and Wing, 1990). The search is that of Wing
-and Gong (1993) as Lowe improved it ("Testing for linearizability", 2017):
+The operations on a key are linearizable if they have a total order that respects real time and in
+which every response is the one that an unreplicated store would have returned (Herlihy and Wing,
+1990). The search is that of Wing and Gong (1993), with Lowe's improvements ("Testing for
+linearizability", 2017):
 
-    a ├────────────┤            a and b can come first: nothing was over before they began
-    b     ├────┤                after b, c can come next; after a and b, c and d
+    a ├────────────┤            a or b can come first: nothing completed before they began
+    b     ├────┤                after b, c can come next; after a and b, c or d
     c             ├─────┤
     d               ├───────┤
 
-* A pair (operations taken, state) that was reached before is not searched again. The operations
-  taken are all up to some number, and a few more, so a pair stays small in a long history.
-* A read that fits is taken at once, and no alternative is tried, because it changes nothing.
-* An operation whose end is unknown may take effect at any time, or never. If nobody ever read its
-  change, it is left out.
+* A configuration (linearized operations, model state) is visited only once. It stores the
+  operations as a prefix plus a small bit set, so it stays small in a long history.
+* A read that matches the state is linearized immediately, without trying alternatives, because it
+  does not change the state.
+* An indeterminate operation may take effect at any time after its invocation, or never. It is
+  dropped if no read observed it.
 
-Some histories need no search: see `zones_fit` in `models.register`.
+Some histories need no search; see `check_zones` in `models.register`.
 
-Keys are independent of each other (locality), so each is searched by itself. In the worst case the
-time grows with two to the number of operations under way at once; with few of those it grows with
-the length. `states_max` bounds it.
+Linearizability is a local property, so each key is searched separately. The time is exponential in
+the number of concurrent operations in the worst case, and grows only with the length of the history
+when concurrency is low. `states_max` bounds the search.
 """
 
 from __future__ import annotations
@@ -35,166 +37,166 @@ from kvctl.check.shrink import fewest
 from kvctl.check.verdict import Finding
 
 STATES_MAX = 1_000_000
-"""Pairs of operations taken and state, over all keys: some 200 MB and half a minute."""
+"""The default limit on configurations across all keys: about 200 MB and 30 seconds."""
 STATES_PER_PART = 20_000
-"""The same for each try to make a counterexample smaller."""
+"""The limit on configurations for each attempt to shrink a counterexample."""
 
 
 class BudgetSpentError(Exception):
-    """The search reached its limit of states without an answer."""
+    """The search reached its state limit without a result."""
 
 
 class Budget:
-    """The number of states that may still be searched."""
+    """The number of states that the search may still visit."""
 
     def __init__(self, states: int = STATES_MAX) -> None:
         self.left = states
 
     def spend(self) -> None:
-        """Count one state. Raises `BudgetSpentError` if none is left."""
+        """Count one state. Raise `BudgetSpentError` if the budget is exhausted."""
         self.left -= 1
         if self.left < 0:
             raise BudgetSpentError
 
 
 class _Reached(NamedTuple):
-    """The operations taken so far, and where that led."""
+    """A point in the search: the operations linearized so far and the resulting model state."""
 
     first: int
-    """All operations before this number are taken, and it is not."""
+    """The position of the first operation that has not been linearized."""
     others: int
-    """Bit i: `first + i` is taken."""
+    """A bit set in which bit i means that operation `first + i` has been linearized."""
     state: object
 
     def left(self, count: int) -> Iterator[int]:
-        """The numbers of the operations that are not taken, of so many."""
+        """Yield the positions below `count` of the operations that have not been linearized."""
         taken = self.others
         while True:
             lowest = ~taken & (taken + 1)
-            number = self.first + lowest.bit_length() - 1
-            if number >= count:
+            position = self.first + lowest.bit_length() - 1
+            if position >= count:
                 return
-            yield number
+            yield position
             taken |= lowest
 
     def after(self, number: int, state: object) -> _Reached:
-        """With one more operation."""
+        """Return the configuration after linearizing the operation at `position`."""
         taken = self.others | 1 << (number - self.first)
-        done = (~taken & (taken + 1)).bit_length() - 1
-        return _Reached(self.first + done, taken >> done, state)
+        prefix_length = (~taken & (taken + 1)).bit_length() - 1
+        return _Reached(self.first + prefix_length, taken >> prefix_length, state)
 
 
 def is_linearizable(model: Model, operations: Sequence[Operation], budget: Budget) -> bool:
-    """Whether one copy could have given all answers. Raises `BudgetSpentError`.
+    """Return whether `operations`, given in invocation order, are linearizable.
 
-    `operations`: in the order in which they began.
+    Raise `BudgetSpentError` if the search exhausts `budget`.
     """
     operations = _relevant(model, operations)
-    known = model.has_order(operations)
-    if known is not None:
-        return known
+    decision = model.has_order(operations)
+    if decision is not None:
+        return decision
     model = model.informed_by(operations)
-    waiting = [_Reached(0, 0, model.initial)]
-    searched: set[_Reached] = set()
-    while waiting:
-        here = waiting.pop()
-        if here in searched:
+    stack = [_Reached(0, 0, model.initial)]
+    visited: set[_Reached] = set()
+    while stack:
+        current = stack.pop()
+        if current in visited:
             continue
         budget.spend()
-        searched.add(here)
-        following: list[_Reached] = []
+        visited.add(current)
+        successors: list[_Reached] = []
         first_end = float("inf")
-        for number in here.left(len(operations)):
-            one = operations[number]
-            if one.invoked > first_end:
+        for position in current.left(len(operations)):
+            op = operations[position]
+            if op.invoked > first_end:
                 break
-            if one.completed is not None:
-                first_end = min(first_end, one.completed)
-            state = model.step(here.state, one)
+            if op.completed is not None:
+                first_end = min(first_end, op.completed)
+            state = model.step(current.state, op)
             if state is IMPOSSIBLE:
                 continue
-            following.append(here.after(number, state))
-            if model.is_read(one):
-                following = following[-1:]
+            successors.append(current.after(position, state))
+            if model.is_read(op):
+                successors = successors[-1:]
                 break
         if first_end == float("inf"):
-            return True  # the others may never have taken effect
-        waiting += reversed(following)
+            return True  # The rest are indeterminate and may never have taken effect.
+        stack += reversed(successors)
     return False
 
 
 def _relevant(model: Model, operations: Iterable[Operation]) -> list[Operation]:
-    """Leave out refused operations, unanswered reads, and unknown changes that nobody read."""
-    read: set[object] = {None}  # any read may show that of a change without a name
-    for one in operations:
-        if one.f == "cas":
-            read.add(one.value[0])
-        elif model.is_read(one) and one.outcome is Outcome.OK:
-            read.update(model.shown(one))
+    """Drop rejected operations, unsuccessful reads and unobserved indeterminate changes."""
+    observed: set[object] = {None}  # Any read may reflect a change that adds no element.
+    for op in operations:
+        if op.f == "cas":
+            observed.add(op.value[0])
+        elif model.is_read(op) and op.outcome is Outcome.OK:
+            observed.update(model.shown(op))
     return [
-        one
-        for one in operations
-        if one.outcome is Outcome.OK
+        op
+        for op in operations
+        if op.outcome is Outcome.OK
         or (
-            one.outcome is Outcome.INFO
-            and not model.is_read(one)
-            and model.change(one).name in read
+            op.outcome is Outcome.INFO
+            and not model.is_read(op)
+            and model.change(op).name in observed
         )
     ]
 
 
 def check_linearizability(accounts: Iterable[KeyAccount], budget: Budget) -> Finding:
-    """Keys for which there is no order, each with the few operations that show it."""
+    """Check each key for linearizability, and report a minimal counterexample if it fails."""
     finding = Finding(Guarantee.LINEARIZABILITY)
-    for account in accounts:
-        operations = tuple(account.operations)
+    for subhistory in accounts:
+        operations = tuple(subhistory.operations)
         try:
-            fits = is_linearizable(account.model, operations, budget)
+            linearizable = is_linearizable(subhistory.model, operations, budget)
         except BudgetSpentError:
             finding.gave_up = "the search for a valid order of operations reached its state limit"
             break
-        finding.looked_at += sum(map(account.model.is_answered, operations))
-        if not fits:
-            shown = smallest(account.model, operations)
-            steps = "; ".join(str(one) for one in shown)
-            what = f"these operations cannot be linearized: {steps}."
-            finding.add(account.key, what, *shown)
+        finding.looked_at += sum(map(subhistory.model.is_answered, operations))
+        if not linearizable:
+            counterexample = smallest(subhistory.model, operations)
+            steps = "; ".join(str(op) for op in counterexample)
+            message = f"these operations cannot be linearized: {steps}."
+            finding.add(subhistory.key, message, *counterexample)
     return finding
 
 
-# ------------------------------------------------------------------ counterexample
+# ------------------------------------------------------------------ counterexamples
 
 
 Operations = tuple[Operation, ...]
 
 
 def smallest(model: Model, operations: Operations) -> Operations:
-    """A few of the operations, which have no order either.
+    """Return a small subset of non-linearizable `operations` that is still not linearizable.
 
-    Reads are left out first, then elements: the operations that added them, and their places in the
-    reads that showed them. No single part of the result can be left out, though a smaller
-    counterexample may exist.
+    Reads are removed first, then elements. Removing an element drops the operation that added it
+    and deletes it from the results of reads. No single read or element can be removed from the
+    result, although a smaller counterexample may exist.
     """
 
     def with_reads(kept: Sequence[Operation]) -> Operations:
-        return tuple(one for one in operations if not model.is_read(one) or one in kept)
+        return tuple(op for op in operations if not model.is_read(op) or op in kept)
 
-    reads = [one for one in operations if model.is_read(one)]
-    shown = with_reads(fewest(reads, lambda kept: _is_refuted(model, with_reads(kept))))
-    names = sorted(model.removable(shown), key=repr)
-    if not names:
-        return shown  # a counter, for example, has sums and no elements
+    reads = [op for op in operations if model.is_read(op)]
+    reduced = with_reads(fewest(reads, lambda kept: _is_refuted(model, with_reads(kept))))
+    elements = sorted(model.removable(reduced), key=repr)
+    if not elements:
+        return reduced  # A counter, for example, has sums instead of elements.
 
     def with_elements(kept: Sequence[Hashable]) -> Operations:
-        gone = frozenset(names).difference(kept)
-        left = (model.without(one, gone) for one in shown)
-        return tuple(one for one in left if one is not None)
+        removed = frozenset(elements).difference(kept)
+        remaining = (model.without(op, removed) for op in reduced)
+        return tuple(op for op in remaining if op is not None)
 
-    return with_elements(fewest(names, lambda kept: _is_refuted(model, with_elements(kept))))
+    return with_elements(fewest(elements, lambda kept: _is_refuted(model, with_elements(kept))))
 
 
 def _is_refuted(model: Model, operations: Operations) -> bool:
-    """Whether there is certainly no order; False if the budget is spent."""
+    """Return True if the search proves `operations` non-linearizable within its budget."""
     try:
         return not is_linearizable(model, operations, Budget(STATES_PER_PART))
     except BudgetSpentError:

@@ -1,11 +1,13 @@
-"""Guarantees for every single read, at any time.
+"""Checkers for individual reads, the final state and client sessions.
 
-* `refusals`: a refused or never written value is never read.
-* `recency`: a read returns what was acknowledged before it began, or something later. Strict
-  quorums that overlap (R + W > N) guarantee it. It is weaker than linearizability: while a write is
-  under way, one read may return it and the next one may not.
-* `siblings`: no value stands beside one whose writer had seen it, and none stands twice. A
-  concurrent value that was dropped is a lost write: see `durability`.
+These guarantees apply to every read:
+
+* `refusals`: a read never returns a value that was rejected or never written.
+* `recency`: a read reflects every write that was acknowledged before the read began. Overlapping
+  strict quorums (R + W > N) guarantee this. It is weaker than linearizability: while a write is in
+  flight, one read may return it and the next may not.
+* `siblings`: a read never returns a value twice, or next to a value that superseded it. A dropped
+  concurrent value counts as a lost write; see `durability`.
 """
 
 from __future__ import annotations
@@ -24,116 +26,126 @@ _NOUNS = {"add": "addition", "remove": "removal", "cas": "compare-and-set"}
 
 
 def check_refusals(accounts: Iterable[KeyAccount]) -> Finding:
-    """Refused and read, or read and never written."""
+    """Find reads of a value that was rejected, never written, or not written until later."""
     finding = Finding(Guarantee.REFUSALS)
-    for account, read in _every_read(accounts, finding):
-        for name in account.model.shown(read):
-            if name is None:
+    for subhistory, read in _every_read(accounts, finding):
+        for element in subhistory.model.shown(read):
+            if element is None:
                 continue
-            refused, written = account.refused.get(name), account.by_name.get(name)
-            if refused is not None:
-                what = f"{_told(read, name)} although {_described(refused)} was rejected."
-                finding.add(account.key, what, refused, read)
+            rejected, written = subhistory.refused.get(element), subhistory.by_name.get(element)
+            if rejected is not None:
+                message = f"{_told(read, element)} although {_described(rejected)} was rejected."
+                finding.add(subhistory.key, message, rejected, read)
             elif written is None:
-                finding.add(account.key, f"{_told(read, name)}, which was never written.", read)
+                finding.add(
+                    subhistory.key, f"{_told(read, element)}, which was never written.", read
+                )
             elif read.precedes(written.operation):
-                what = f"{_told(read, name)} before that value was written."
-                finding.add(account.key, what, read, written.operation)
+                message = f"{_told(read, element)} before that value was written."
+                finding.add(subhistory.key, message, read, written.operation)
     return finding
 
 
 def check_recency(accounts: Iterable[KeyAccount]) -> Finding:
-    """Reads that lack something acknowledged before they began."""
+    """Find stale reads, which miss a change that was acknowledged before they began."""
     finding = Finding(Guarantee.RECENCY)
-    for account, read in _every_read(accounts, finding):
-        missed = next(account.missing(read), None)
+    for subhistory, read in _every_read(accounts, finding):
+        missed = next(subhistory.missing(read), None)
         if missed is not None:
-            what = f"{_told(read)} after {_described(missed.operation)} was acknowledged."
-            finding.add(account.key, what, missed.operation, read)
+            message = f"{_told(read)} after {_described(missed.operation)} was acknowledged."
+            finding.add(subhistory.key, message, missed.operation, read)
     return finding
 
 
 def check_siblings(accounts: Iterable[KeyAccount]) -> Finding:
-    """Reads that show a superseded value, or one write twice."""
+    """Find reads that return a superseded sibling or the same sibling twice."""
     finding = Finding(Guarantee.SIBLINGS)
-    for account, read in _every_read(accounts, finding):
-        shown = Counter(account.model.shown(read))
-        for name, times in shown.items():
-            if times > 1 and name is not None:
-                what = f"{_told(read, name)} as {times} duplicate siblings."
-                finding.add(account.key, what, read)
-            change = account.by_name.get(name)
+    for subhistory, read in _every_read(accounts, finding):
+        counts = Counter(subhistory.model.shown(read))
+        for element, count in counts.items():
+            if count > 1 and element is not None:
+                message = f"{_told(read, element)} as {count} duplicate siblings."
+                finding.add(subhistory.key, message, read)
+            change = subhistory.by_name.get(element)
             if change is not None:
-                for ended in account.surely_ended(change) & shown.keys():
-                    what = f"{_told(read, ended)} as a sibling of {name}, which superseded it."
-                    finding.add(account.key, what, change.operation, read)
+                for superseded in subhistory.surely_ended(change) & counts.keys():
+                    message = (
+                        f"{_told(read, superseded)} as a sibling of {element}, which superseded it."
+                    )
+                    finding.add(subhistory.key, message, change.operation, read)
     return finding
 
 
 def _every_read(
     accounts: Iterable[KeyAccount], finding: Finding
 ) -> Iterator[tuple[KeyAccount, Operation]]:
-    """The reads of all keys. Each is counted as looked at."""
-    for account in accounts:
-        for read in account.reads:
+    """Yield the successful reads of all keys, and count each as checked in `finding`."""
+    for subhistory in accounts:
+        for read in subhistory.reads:
             finding.looked_at += 1
-            yield account, read
+            yield subhistory, read
 
 
 def _told(read: Operation, what: object = None) -> str:
-    """The beginning of a sentence."""
+    """Return a clause such as `process 3 read 2.1`, naming `element` or else the full result."""
     return f"process {read.process} read {read.shown if what is None else what}"
 
 
-# ------------------------------------------------------------------ durability
-# Guarantees for the time after all faults, when the replicas have converged.
+# ------------------------------------------------------------------ final state
 #
-# * `durability`: an acknowledged write is there, unless it was superseded.
-# * `deletes`: a value that an acknowledged change superseded does not come back.
-# * `convergence`: all replicas become equal in bounded time. A run ends with a wait for that. The
-#   nemesis records it as `settle` with the value `{"settled": true, "seconds": 1.4}`. Then every
-#   key is read from each replica alone. A run that something else disturbed is undecided.
+# These guarantees apply after all faults have ended and the replicas have converged:
+#
+# * `durability`: every acknowledged write is present or superseded.
+# * `deletes`: a value that an acknowledged change superseded does not reappear.
+# * `convergence`: all replicas become equal in bounded time. A run waits for convergence and
+#   records a nemesis line `settle` with a value such as `{"settled": true, "seconds": 1.4}`. It
+#   then reads every key from each replica separately. Outside interference with the run makes the
+#   check inconclusive.
 
 
 def check_durability(accounts: Iterable[KeyAccount]) -> Finding:
-    """Acknowledged and lost."""
+    """Find acknowledged changes that a final read does not account for."""
     finding = Finding(Guarantee.DURABILITY)
-    for account in accounts:
-        told: set[int] = set()
-        for read in account.final_reads if account.was_changed else ():
+    for subhistory in accounts:
+        reported: set[int] = set()
+        for read in subhistory.final_reads if subhistory.was_changed else ():
             finding.looked_at += 1
-            for change in account.missing(read):
+            for change in subhistory.missing(read):
                 lost = change.operation
-                if lost.invoked not in told:
-                    told.add(lost.invoked)
-                    what = (
+                if lost.invoked not in reported:
+                    reported.add(lost.invoked)
+                    message = (
                         f"{_described(lost)} was acknowledged and then lost; the final read "
                         f"returned {read.shown}."
                     )
-                    finding.add(account.key, what, lost, read)
+                    finding.add(subhistory.key, message, lost, read)
     return finding
 
 
 def check_deletes(accounts: Iterable[KeyAccount]) -> Finding:
-    """Deleted or superseded, and back."""
+    """Find deleted or overwritten values that reappear in a final read."""
     finding = Finding(Guarantee.DELETES)
-    for account in accounts:
-        finals = account.final_reads
-        if not finals:
+    for subhistory in accounts:
+        final_reads = subhistory.final_reads
+        if not final_reads:
             continue
-        shown = {name: read for read in finals for name in account.model.shown(read)}
-        finding.looked_at += len(finals)
-        for change in account.changes:
+        read_by_element = {
+            element: read for read in final_reads for element in subhistory.model.shown(read)
+        }
+        finding.looked_at += len(final_reads)
+        for change in subhistory.changes:
             if change.operation.outcome is not Outcome.OK or not change.ends:
                 continue
-            for name in account.surely_ended(change) & shown.keys():
-                written = account.by_name.get(name)
-                what = (
-                    f"the value {name} reappeared after {_described(change.operation)} "
+            for element in subhistory.surely_ended(change) & read_by_element.keys():
+                written = subhistory.by_name.get(element)
+                message = (
+                    f"the value {element} reappeared after {_described(change.operation)} "
                     "superseded it."
                 )
-                about = [] if written is None else [written.operation]
-                finding.add(account.key, what, *about, change.operation, shown[name])
+                writes = [] if written is None else [written.operation]
+                finding.add(
+                    subhistory.key, message, *writes, change.operation, read_by_element[element]
+                )
     return finding
 
 
@@ -141,118 +153,122 @@ SETTLE = "settle"
 
 
 def check_convergence(history: History, accounts: Iterable[KeyAccount]) -> Finding:
-    """Replicas that did not settle, or still differ."""
+    """Report a store that did not converge in time, and keys whose final reads differ."""
     finding = Finding(Guarantee.CONVERGENCE)
     for line in history.lines:
         note = fault_note(line) if line.f == SETTLE else None
-        why = (line.error or "the replicas still differ").rstrip(".")
+        reason = (line.error or "the replicas still differ").rstrip(".")
         if note is not None and note.disturbed:
-            finding.gave_up = why
+            finding.gave_up = reason
         elif note is not None:
             finding.looked_at += 1
             if not note.settled:
-                what = f"the store had not converged {note.seconds:g} s after the last fault"
-                finding.add(None, f"{what} ({why}).")
-    for account in accounts:
-        finals = account.final_reads
-        finding.looked_at += len(finals)
-        for read in finals[1:]:
-            one, other = account.model.shown(finals[0]), account.model.shown(read)
-            if set(one) != set(other):
-                what = (
-                    f"the final reads disagree; {finals[0].node or 'one'} returned {text_of(one)}, "
+                message = f"the store had not converged {note.seconds:g} s after the last fault"
+                finding.add(None, f"{message} ({reason}).")
+    for subhistory in accounts:
+        final_reads = subhistory.final_reads
+        finding.looked_at += len(final_reads)
+        for read in final_reads[1:]:
+            first, other = subhistory.model.shown(final_reads[0]), subhistory.model.shown(read)
+            if set(first) != set(other):
+                message = (
+                    f"the final reads disagree; {final_reads[0].node or 'one'} returned "
+                    f"{text_of(first)}, "
                     f"but {read.node or 'another'} returned {text_of(other)}."
                 )
-                finding.add(account.key, what, finals[0], read)
+                finding.add(subhistory.key, message, final_reads[0], read)
     return finding
 
 
-# ------------------------------------------------------------------ sessions
-# Session guarantees: what one client can rely on, whatever other clients see.
+# ------------------------------------------------------------------ session guarantees
 #
 # Source: Terry et al., "Session Guarantees for Weakly Consistent Replicated Data", PDIS 1994. Each
-# process is a session. The guarantees are judged for each key:
+# process is a session, and each key is checked separately:
 #
-# * read your writes: a read accounts for every acknowledged write of its own process;
-# * monotonic reads: a read accounts for all earlier reads of its process, and no value that was
-#   gone comes back;
-# * writes follow reads: a read that shows a write accounts for what its writer had read before.
+# * Read your writes: a read accounts for every acknowledged write of its own process.
+# * Monotonic reads: a read accounts for all earlier reads of its process, and a value that has
+#   disappeared does not reappear.
+# * Writes follow reads: a read that returns a write accounts for what the writer had read.
 
 
 def check_sessions(accounts: Iterable[KeyAccount]) -> list[Finding]:
-    """The three findings, in the order above."""
+    """Return the findings for read your writes, monotonic reads and writes follow reads."""
     own_writes = Finding(Guarantee.READ_YOUR_WRITES)
     monotonic = Finding(Guarantee.MONOTONIC_READS)
-    following = Finding(Guarantee.WRITES_FOLLOW_READS)
-    for account in accounts:
+    follows_reads = Finding(Guarantee.WRITES_FOLLOW_READS)
+    for subhistory in accounts:
         last_read: dict[int | str, Operation] = {}
-        gone: defaultdict[int | str, set[Hashable]] = defaultdict(set)
-        """Process → what an earlier read showed, and the last one did not."""
+        disappeared: defaultdict[int | str, set[Hashable]] = defaultdict(set)
+        """For each process, the elements that an earlier read returned and the latest did not."""
         read_before: dict[Hashable, Operation] = {}
-        """Element → what its writer had read last."""
-        for one in account.operations:
-            before = last_read.get(one.process)
-            if not account.model.is_read(one):
-                if before is not None:
-                    read_before[account.model.change(one).name] = before
+        """For each element, its writer's last read before the write."""
+        for op in subhistory.operations:
+            previous = last_read.get(op.process)
+            if not subhistory.model.is_read(op):
+                if previous is not None:
+                    read_before[subhistory.model.change(op).name] = previous
                 continue
-            last_read[one.process] = one
+            last_read[op.process] = op
             own_writes.looked_at += 1
-            missed = (change.operation for change in account.missing(one))
-            own = next((write for write in missed if write.process == one.process), None)
+            missed = (change.operation for change in subhistory.missing(op))
+            own = next((write for write in missed if write.process == op.process), None)
             if own is not None:
-                what = f"{_told(one)} after its own {_action(own)} was acknowledged."
-                own_writes.add(account.key, what, own, one)
-            following.looked_at += 1
-            _check_following(following, account, one, read_before)
-            if before is not None:
+                message = f"{_told(op)} after its own {_action(own)} was acknowledged."
+                own_writes.add(subhistory.key, message, own, op)
+            follows_reads.looked_at += 1
+            _check_following(follows_reads, subhistory, op, read_before)
+            if previous is not None:
                 monotonic.looked_at += 1
-                _check_order(monotonic, account, before, one, gone[one.process])
-    return [own_writes, monotonic, following]
+                _check_order(monotonic, subhistory, previous, op, disappeared[op.process])
+    return [own_writes, monotonic, follows_reads]
 
 
 def _check_following(
     finding: Finding, account: KeyAccount, read: Operation, read_before: dict[Hashable, Operation]
 ) -> None:
-    for name in account.model.shown(read):
-        before = None if name is None else read_before.get(name)
-        missing = None if before is None else _unaccounted(account, read, before)
-        if before is not None and missing is not None:
-            what = (
-                f"{_told(read)} but not {text_of(missing)}, which the writer of {name} had "
+    for element in account.model.shown(read):
+        writer_read = None if element is None else read_before.get(element)
+        missing = None if writer_read is None else _unaccounted(account, read, writer_read)
+        if writer_read is not None and missing is not None:
+            message = (
+                f"{_told(read)} but not {text_of(missing)}, which the writer of {element} had "
                 "already read."
             )
-            finding.add(account.key, what, before, account.by_name[name].operation, read)
+            finding.add(account.key, message, writer_read, account.by_name[element].operation, read)
             return
 
 
 def _check_order(
     finding: Finding, account: KeyAccount, before: Operation, read: Operation, gone: set[Hashable]
 ) -> None:
-    """`gone`: what the process had seen, and not any more; it is brought up to date."""
-    shown = account.model.shown(read)
+    """Compare two consecutive reads of a process.
+
+    `disappeared` holds the elements that the process once read but has stopped seeing. This
+    function updates it.
+    """
+    elements = account.model.shown(read)
     missing = _unaccounted(account, read, before)
-    if gone.intersection(shown) and not account.model.may_return:
-        what = f"{_told(read)}, which includes a value that had disappeared in an earlier read."
-        finding.add(account.key, what, before, read)
+    if gone.intersection(elements) and not account.model.may_return:
+        message = f"{_told(read)}, which includes a value that had disappeared in an earlier read."
+        finding.add(account.key, message, before, read)
     elif missing is not None:
-        what = f"{_told(read)} after it had already read {text_of(missing)}."
-        finding.add(account.key, what, before, read)
+        message = f"{_told(read)} after it had already read {text_of(missing)}."
+        finding.add(account.key, message, before, read)
     gone.update(account.model.shown(before))
-    gone.difference_update(shown, {None})
+    gone.difference_update(elements, {None})
 
 
 def _unaccounted(account: KeyAccount, read: Operation, before: Operation) -> Hashable:
-    """An element of an earlier read that a read does not account for; None if there is none."""
-    shown = set(account.model.shown(read))
-    names = [name for name in account.model.shown(before) if name not in shown]
-    if not names:
+    """Return an element of the `previous` read that `read` does not account for, or None."""
+    elements = set(account.model.shown(read))
+    absent = [element for element in account.model.shown(before) if element not in elements]
+    if not absent:
         return None
-    accounted = account.accounted(read)
-    for name in names:
-        change = account.by_name.get(name)
-        if change is not None and not accounted.covers(change):
-            return name
+    coverage = account.accounted(read)
+    for element in absent:
+        change = account.by_name.get(element)
+        if change is not None and not coverage.covers(change):
+            return element
     return None
 
 

@@ -1,15 +1,15 @@
-"""Serializability: is there an order of whole transactions that a single copy could have followed?
+"""The serializability checker for transactions that append to and read lists.
 
-    T1  append x 1, read y [1]      x shows [1 2]: T1 comes before T2
-    T2  append x 2, append y 1      T1 has read what T2 appended: T2 comes before T1
+    T1  append x 1, read y [1]      x is [1 2], so T1 precedes T2
+    T2  append x 2, append y 1      T1 read T2's append, so T2 precedes T1
 
-The longest read of a list shows the order of its elements. That gives an order of transactions: who
-appended an element comes before who appended the next one; a reader comes after who appended the
-last element that it saw, and before who appended the next one. If these go round in a circle, there
-is no order of all transactions.
+The longest read of a list reveals the order of its elements, which implies dependencies between
+transactions. The writer of an element precedes the writer of the next. A reader follows the writer
+of the last element that it saw, and precedes the writer of the next. If the dependencies form a
+cycle, no serial order exists.
 
-Before that, each list has to fit by itself: all its reads agree on one order of appended elements,
-and the steps of a transaction follow each other in it.
+Each list is first checked in isolation: all its reads must agree on one order of elements, and the
+steps of a transaction must be adjacent in that order.
 
 Source: Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations",
 2020.
@@ -30,54 +30,64 @@ from kvctl.check.models.collection import AppendList
 from kvctl.check.verdict import Finding
 
 Graph = Mapping[int, set[int]]
-"""Transaction → those that come after it."""
+"""A dependency graph that maps each transaction to the transactions that must follow it."""
 _LATER = 1 << 60
-"""From here on numbers stand for a moment, one of each key: that after its longest read."""
+"""The first graph vertex that is not a transaction but the moment after a key's longest read."""
 
 
 def check_serializability(history: History, accounts: Sequence[KeyAccount]) -> Finding:
-    """Transactions for which there is no order: on one list by itself, or else in a circle."""
+    """Find lists with inconsistent contents or, if there are none, a dependency cycle."""
     finding = Finding(Guarantee.SERIALIZABILITY)
     if not all(map(_shows_order, accounts)):
         finding.gave_up = "transaction order can be inferred only from lists of distinct elements"
-        accounts = list(filter(_shows_order, accounts))  # these can still show that there is none
+        accounts = list(filter(_shows_order, accounts))  # These keys can still reveal a violation.
     if not accounts:
         return finding
     steps: defaultdict[int, list[Operation]] = defaultdict(list)
-    for one in history.operations:
-        steps[_transaction(one)].append(one)
-    done = {number for number, some in steps.items() if some[0].outcome is Outcome.OK}
-    finding.looked_at = len(done)
-    lists = {account: _appends_read(account) for account in accounts}
-    for account, appends in lists.items():
-        if misfits := _without_order(account, appends) or _against_own_steps(account, appends):
-            numbers = dict.fromkeys(map(_transaction, misfits))
-            told = " and ".join(_shown(steps[number]) for number in numbers)
-            what = f"no serial order explains the contents of key {account.key} in {told}."
-            finding.add(account.key, what, *misfits)
+    for op in history.operations:
+        steps[_transaction(op)].append(op)
+    committed = {
+        txn_id for txn_id, operations in steps.items() if operations[0].outcome is Outcome.OK
+    }
+    finding.looked_at = len(committed)
+    lists = {subhistory: _appends_read(subhistory) for subhistory in accounts}
+    for subhistory, appends in lists.items():
+        if conflicting := _without_order(subhistory, appends) or _against_own_steps(
+            subhistory, appends
+        ):
+            txn_ids = dict.fromkeys(map(_transaction, conflicting))
+            description = " and ".join(_shown(steps[txn_id]) for txn_id in txn_ids)
+            message = (
+                f"no serial order explains the contents of key {subhistory.key} in {description}."
+            )
+            finding.add(subhistory.key, message, *conflicting)
     if finding.violations:
         return finding
-    # A transaction without an answer was done as a whole if one of its elements was read.
-    done.update(_transaction(one) for appends in lists.values() for one in appends)
-    circle = [one for one in shortest_circle(_order(lists, done)) if one < _LATER]
-    if circle:
-        told = " -> ".join(_shown(steps[number]) for number in circle)
-        shown = [one for number in circle for one in steps[number]]
-        finding.add(shown[0].key, f"these transactions form a dependency cycle: {told}.", *shown)
+    # An indeterminate transaction committed in full if any of its elements was read.
+    committed.update(_transaction(op) for appends in lists.values() for op in appends)
+    cycle = [op for op in shortest_circle(_order(lists, committed)) if op < _LATER]
+    if cycle:
+        description = " -> ".join(_shown(steps[txn_id]) for txn_id in cycle)
+        involved = [op for txn_id in cycle for op in steps[txn_id]]
+        finding.add(
+            involved[0].key,
+            f"these transactions form a dependency cycle: {description}.",
+            *involved,
+        )
     return finding
 
 
 def _transaction(operation: Operation) -> int:
-    """A number for the transaction. One with a single step has only its own operation."""
+    """Return the ID of the operation's transaction. A standalone operation gets a negative ID."""
     return -1 - operation.invoked if operation.transaction is None else operation.transaction
 
 
 def _shown(steps: Sequence[Operation]) -> str:
-    return f"({', '.join(f'{one.f} {one.key} {one.shown}' for one in steps)})"
+    return f"({', '.join(f'{step.f} {step.key} {step.shown}' for step in steps)})"
 
 
 def _shows_order(account: KeyAccount) -> bool:
-    """Whether it is a list, and each element names its append."""
+    """Return whether the key holds a list in which every appended element is unique."""
     return isinstance(account.model, AppendList) and len(account.by_name) == len(account.changes)
 
 
@@ -90,14 +100,16 @@ def _longest_read(account: KeyAccount) -> Operation:
 
 
 def _appends_read(account: KeyAccount) -> list[Operation]:
-    """In the order of the longest read, each once."""
+    """Return the appends that the longest read observed, in list order and without duplicates."""
     elements = dict.fromkeys(account.model.shown(_longest_read(account)) if account.reads else ())
-    return [account.by_name[one].operation for one in elements if one in account.by_name]
+    return [
+        account.by_name[element].operation for element in elements if element in account.by_name
+    ]
 
 
 def _without_order(account: KeyAccount, appends: list[Operation]) -> list[Operation]:
-    """Reads that contradict each other, or one that has an element twice or from no append."""
-    elements = tuple(one.value for one in appends)
+    """Return two reads that disagree on the order, or one with a duplicate or unknown element."""
+    elements = tuple(op.value for op in appends)
     if any(_length(read) > len(elements) for read in account.reads):
         return [_longest_read(account)]
     for read in account.reads:
@@ -107,56 +119,61 @@ def _without_order(account: KeyAccount, appends: list[Operation]) -> list[Operat
 
 
 def _against_own_steps(account: KeyAccount, appends: list[Operation]) -> list[Operation]:
-    """A step that does not follow its transaction's last append, or follows a later one."""
-    ends = [None, *appends]  # the last append of the list, by its length
-    found = {one.invoked: ends[length] for length, one in enumerate(appends)}
-    found |= {read.invoked: ends[_length(read)] for read in account.reads}
-    own: dict[int, Operation] = {}
+    """Return the operations that show a step to be out of order within its own transaction.
+
+    A step must directly follow its transaction's previous append, and must not follow a later one.
+    """
+    last_by_length = [None, *appends]  # The last append of the list, indexed by list length.
+    predecessors = {op.invoked: last_by_length[length] for length, op in enumerate(appends)}
+    predecessors |= {read.invoked: last_by_length[_length(read)] for read in account.reads}
+    last_own: dict[int, Operation] = {}
     for step in account.operations:
-        number = _transaction(step)
-        if step.invoked in found:
-            last = found[step.invoked]
-            is_own = last is not None and _transaction(last) == number
-            if own.get(number) is not (last if is_own else None):
+        txn_id = _transaction(step)
+        if step.invoked in predecessors:
+            last = predecessors[step.invoked]
+            is_own = last is not None and _transaction(last) == txn_id
+            if last_own.get(txn_id) is not (last if is_own else None):
                 return [step] if step.f == "read" else [step, _longest_read(account)]
         if step.f == "append":
-            own[number] = step
+            last_own[txn_id] = step
     return []
 
 
 def _order(lists: Mapping[KeyAccount, list[Operation]], done: Set[int]) -> Graph:
-    """`lists`: the appends that were read of each; `done`: the transactions that took effect."""
-    after: defaultdict[int, set[int]] = defaultdict(set)
-    for place, (account, appends) in enumerate(lists.items()):
+    """Build the graph from the observed appends of each key and the committed transactions."""
+    graph: defaultdict[int, set[int]] = defaultdict(set)
+    for key_number, (subhistory, appends) in enumerate(lists.items()):
         order = [*map(_transaction, appends)]
-        shown = {one.value for one in appends}
-        unread = done & {
-            _transaction(one.operation) for one in account.changes if one.name not in shown
+        observed = {append.value for append in appends}
+        unobserved = done & {
+            _transaction(change.operation)
+            for change in subhistory.changes
+            if change.name not in observed
         }
-        pairs = [*pairwise(order)]
+        edges = [*pairwise(order)]
         last = {*order[-1:]}
-        for read in account.reads:
+        for read in subhistory.reads:
             reader, length = _transaction(read), _length(read)
             if length:
-                pairs.append((order[length - 1], reader))
+                edges.append((order[length - 1], reader))
             if length < len(order):
-                pairs.append((reader, order[length]))
+                edges.append((reader, order[length]))
             else:
                 last.add(reader)
-        # What nobody has read came after the longest read, and so after a moment that follows it. A
-        # transaction can stand on both sides of that moment; two of those have no order.
-        on_both = sorted(unread & last)
-        pairs += [(one, _LATER + place) for one in last.difference(on_both)]
-        pairs += [(_LATER + place, one) for one in unread]
-        pairs += [(one, other) for one in on_both[:2] for other in unread]
-        for one, other in pairs:
-            if one != other:
-                after[one].add(other)
-    return after
+        # Unobserved appends follow the longest read, so a barrier vertex separates the two. One
+        # transaction can be on both sides of the barrier, but two such transactions form a cycle.
+        on_both_sides = sorted(unobserved & last)
+        edges += [(txn, _LATER + key_number) for txn in last.difference(on_both_sides)]
+        edges += [(_LATER + key_number, txn) for txn in unobserved]
+        edges += [(txn, other) for txn in on_both_sides[:2] for other in unobserved]
+        for earlier, later in edges:
+            if earlier != later:
+                graph[earlier].add(later)
+    return graph
 
 
 def shortest_circle(after: Graph) -> list[int]:
-    """A circle in the order, the shortest through one of its members; [] if there is none."""
+    """Return the shortest cycle through one vertex that lies on a cycle, or [] if acyclic."""
     try:
         TopologicalSorter(after).prepare()
     except CycleError as error:
@@ -165,17 +182,17 @@ def shortest_circle(after: Graph) -> list[int]:
 
 
 def _path(start: int, after: Graph) -> list[int]:
-    """The shortest way from a member of a circle back to itself."""
+    """Return the shortest cycle through `start`, which must lie on a cycle."""
     came_from = {start: start}
-    ahead = deque([start])
+    queue = deque([start])
     while True:
-        one = ahead.popleft()
-        for other in sorted(after.get(one, ())):
-            if other == start:
-                path = [one]
+        vertex = queue.popleft()
+        for successor in sorted(after.get(vertex, ())):
+            if successor == start:
+                path = [vertex]
                 while path[-1] != start:
                     path.append(came_from[path[-1]])
                 return path[::-1]
-            if other not in came_from:
-                came_from[other] = one
-                ahead.append(other)
+            if successor not in came_from:
+                came_from[successor] = vertex
+                queue.append(successor)

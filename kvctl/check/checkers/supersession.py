@@ -1,19 +1,19 @@
-"""What a read accounts for: the changes that it shows, and those that they superseded.
+"""The supersession relation, which determines the changes that a read accounts for.
 
-A read may lack an acknowledged write if something it shows has superseded that write, directly or
-through others. So the search starts at the elements that a read shows, and follows what each of
-their writers superseded:
+A read accounts for the changes that it returns and those that they superseded, directly or
+transitively. It may omit any of the latter even if they were acknowledged. The traversal starts at
+the elements that a read returned and follows what each of their writers superseded:
 
-    read shows d ──▶ d was written over [b, c] ──▶ b was written over [a]
-    accounted for: a, b, c, d; a write e that nobody had seen is missing
+    read returns d ──▶ d superseded [b, c] ──▶ b superseded [a]
+    accounted for: a, b, c, d; a write e that no writer had seen is missing
 
-A plain put does not name what it superseded: it replaced whatever it found. That must have begun
-before the put was over, at the latest at the `horizon`. Wherever two explanations are possible, the
-one in favour of the store counts, so a reported violation is certain.
+A put without a causal context does not name what it superseded: it replaced whatever it found. Any
+change invoked before that put completed (the `horizon`) may therefore have been superseded.
+Ambiguity is always resolved in the store's favor, so every reported violation is certain.
 
-A delete has no element of its own. Where a read shows nothing, or a delete beside a value, it may
-be any delete that had begun. The relation is that of version vectors (Dynamo, SOSP 2007, section
-4.4), with values instead of clocks, so that it also works for stores without clocks.
+A delete has no element of its own. An empty result or a tombstone among the siblings may come from
+any delete that had been invoked. The relation is that of version vectors (Dynamo, SOSP 2007,
+section 4.4), but uses values instead of clocks so that it also works for stores without clocks.
 """
 
 from __future__ import annotations
@@ -27,32 +27,32 @@ from kvctl.check.models.base import Change, Model
 
 
 class Accounted(NamedTuple):
-    """What some elements account for."""
+    """The changes that a read accounts for."""
 
     names: frozenset[Hashable]
-    """None among them: every delete that had begun."""
+    """The returned and superseded elements. None represents every delete that had been invoked."""
     horizon: int
-    """Any change that began before this index may be superseded."""
+    """A history index. Any change invoked before it may have been superseded."""
 
     def covers(self, change: Change) -> bool:
-        """Whether the change is shown, or may have been superseded."""
+        """Return whether the read returned `change` or a value that may have superseded it."""
         return change.name in self.names or change.operation.invoked < self.horizon
 
 
 class KeyAccount:
-    """The changes and reads of one key."""
+    """The operations on one key, indexed for the checkers."""
 
     def __init__(self, model: Model, key: str | None, operations: Sequence[Operation]) -> None:
         self.model = model
         self.key = key
         self.operations: list[Operation] = []
-        """Reads with an answer, and changes that were not refused, in the order they began."""
+        """Successful reads and changes that were not rejected, in invocation order."""
         self.reads: list[Operation] = []
         self.changes: list[Change] = []
         self.refused: dict[Hashable, Operation] = {}
         self.by_name: dict[Hashable, Change] = {}
         self.repeated: Hashable = None
-        """An element that was added twice, so that this key cannot be judged."""
+        """An element that was added twice, which makes the key uncheckable, or None."""
         for operation in operations:
             if model.is_read(operation):
                 if operation.outcome is Outcome.OK:
@@ -81,12 +81,12 @@ class KeyAccount:
 
     @property
     def was_changed(self) -> bool:
-        """Whether a change was acknowledged, so that a read could miss it."""
+        """Whether the key has an acknowledged change that a read could miss."""
         return bool(self._acknowledged)
 
     @property
     def was_left_unread(self) -> bool:
-        """Whether a change was acknowledged, and no final read succeeded."""
+        """Whether the key has an acknowledged change but no successful final read."""
         return self.was_changed and not self.final_reads
 
     @property
@@ -94,19 +94,19 @@ class KeyAccount:
         return [read for read in self.reads if read.final]
 
     def accounted(self, read: Operation) -> Accounted:
-        """What a read accounts for."""
+        """Return the changes that `read` accounts for."""
         assert read.completed is not None
         until = read.completed
-        shown = self.model.shown(read)
-        pending: list[Hashable] = [*shown, None] if self.model.removals_hide else list(shown)
-        names: set[Hashable] = set()
+        returned = self.model.shown(read)
+        pending: list[Hashable] = [*returned, None] if self.model.removals_hide else list(returned)
+        elements: set[Hashable] = set()
         horizon = -1
         while pending:
-            name = pending.pop()
-            if name in names:
+            element = pending.pop()
+            if element in elements:
                 continue
-            names.add(name)
-            for change in self._changes_of(name):
+            elements.add(element)
+            for change in self._changes_of(element):
                 if change.operation.invoked > until:
                     continue
                 if change.ends is not None:
@@ -115,30 +115,30 @@ class KeyAccount:
                     horizon = until
                 else:
                     horizon = max(horizon, min(until, change.operation.completed))
-        return Accounted(frozenset(names), horizon)
+        return Accounted(frozenset(elements), horizon)
 
     def missing(self, read: Operation) -> Iterator[Change]:
-        """Changes acknowledged before the read began that it does not account for."""
-        accounted = self.accounted(read)
-        first = bisect_left(self._begun, accounted.horizon)
+        """Yield the changes acknowledged before `read` began that it does not account for."""
+        coverage = self.accounted(read)
+        first = bisect_left(self._begun, coverage.horizon)
         last = bisect_left(self._begun, read.invoked)
         for change in self._acknowledged[first:last]:
-            if change.operation.precedes(read) and not accounted.covers(change):
+            if change.operation.precedes(read) and not coverage.covers(change):
                 yield change
 
     def surely_ended(self, change: Change) -> set[Hashable]:
-        """The elements that a change certainly superseded: those its client had seen, and so on."""
-        ended: set[Hashable] = set()
+        """Return the elements that `change` certainly superseded, directly or transitively."""
+        superseded: set[Hashable] = set()
         pending = list(change.ends or ())
         while pending:
-            name = pending.pop()
-            if name is not None and name not in ended:
-                ended.add(name)
-                pending.extend(self.by_name[name].ends or () if name in self.by_name else ())
-        return ended
+            element = pending.pop()
+            if element is not None and element not in superseded:
+                superseded.add(element)
+                pending.extend(self.by_name[element].ends or () if element in self.by_name else ())
+        return superseded
 
     def _changes_of(self, name: Hashable) -> Iterable[Change]:
         if name is None:
             return self._unnamed
-        known = self.by_name.get(name)
-        return () if known is None else (known,)
+        change = self.by_name.get(name)
+        return () if change is None else (change,)

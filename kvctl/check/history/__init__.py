@@ -1,11 +1,11 @@
-"""Recorded operations.
+"""Histories of operations: their types, file formats and validation.
 
-* `operation`: `HistoryLine`, one line of a file, and `Operation`, a pair of lines.
-* `history`: `History`: validated lines, as operations, by key, with the faults.
+* `operation`: `HistoryLine`, an invocation or completion, and `Operation`, a pair of them.
+* `history`: `History`, which pairs lines into operations and groups them by key.
 * `formats`: detects JSON or EDN, and splits a file into entries.
 * `entries`: converts the entries of either format to lines.
-* `problems`: validates lines, and reports each cause of a problem once.
-* `recorder`: writes lines while clients work.
-* `edn`: Clojure's data notation, as far as histories need it.
-* `jepsen`: Jepsen's conventions for keys and Elle's for transactions; exports lines as EDN.
+* `validation`: validates lines, and reports each cause of a problem once.
+* `recorder`: records lines while clients run.
+* `edn`: the subset of Clojure's data notation that histories use.
+* `jepsen`: Jepsen's conventions for keys, Elle's for transactions, and export to EDN.
 """

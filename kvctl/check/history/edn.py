@@ -1,11 +1,11 @@
-r"""EDN, Clojure's notation for data, as far as histories use it.
+"""A reader and writer for the subset of EDN, Clojure's data notation, that histories use.
 
     {:type :invoke, :f :write, :value [1 "a"], :time 41250000, :process 0}
 
-It reads maps, vectors, lists, sets, strings, characters, numbers, keywords, symbols, nil, true and
-false. It ignores tags and keeps the tagged value. A keyword becomes its name, and a set a sorted
-tuple, because its elements are written in any order. It writes the same, and a `Keyword` as
-`:name`. Source: github.com/edn-format/edn.
+The reader supports maps, vectors, lists, sets, strings, characters, numbers, keywords, symbols,
+nil, true and false. It drops tags and keeps the tagged value. A keyword becomes a string, and a set
+becomes a sorted tuple because its elements can appear in any order. The writer handles the same
+types, and writes a `Keyword` as `:name`. Source: github.com/edn-format/edn.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Keyword(str):
 
 
 class EdnError(ValueError):
-    """The text is not EDN."""
+    """The text is not valid EDN."""
 
     def __init__(self, message: str, *, is_truncated: bool = False) -> None:
         super().__init__(message)
@@ -48,7 +48,7 @@ Token = tuple[str, str, int]
 
 
 def read_edn_entries(text: str) -> Iterator[tuple[int, Any]]:
-    """Yield each top-level form with the line on which it starts. Raises `EdnError`.
+    """Yield each top-level form with the line on which it starts. Raise `EdnError`.
 
     A top-level vector or list is replaced by its elements, and may be left unclosed.
     """
@@ -79,14 +79,14 @@ def _entry(kind: str, token: str, tokens: Iterator[Token], line: int) -> Any:
         failure = error
     except RecursionError:
         failure = EdnError("the entry is nested too deeply")
-    except ValueError as error:  # an invalid escape sequence, or a number that is too long
+    except ValueError as error:  # An escape sequence is invalid, or a number is too long.
         failure = EdnError(getattr(error, "msg", str(error)))
     failure.line = line
     raise failure
 
 
 def write_edn(value: Any) -> str:
-    """Plain data as one form."""
+    """Serialize plain data as one EDN form."""
     if value is None:
         return "nil"
     if isinstance(value, bool):
@@ -147,7 +147,7 @@ def _form(kind: str, token: str, tokens: Iterator[Token]) -> Any:
 
 def _collection(opening: str, found: list[Any]) -> Any:
     if opening == "#{":
-        return tuple(sorted(found, key=lambda one: repr(frozen_value(one))))
+        return tuple(sorted(found, key=lambda item: repr(frozen_value(item))))
     if opening != "{":
         return found
     if len(found) % 2:
@@ -156,5 +156,5 @@ def _collection(opening: str, found: list[Any]) -> Any:
 
 
 def _key(key: Any) -> str | int | float:
-    """A key that JSON allows: others become text."""
+    """Return `key` if it is a string or a number, and its EDN text otherwise."""
     return key if isinstance(key, str | float) or type(key) is int else write_edn(key)

@@ -1,4 +1,4 @@
-"""Converts the entries of a history file to `HistoryLine`s, by the same rules for JSON and EDN.
+"""Conversion of history file entries to `HistoryLine`s, by the same rules for JSON and EDN.
 
 An entry names its key in a `key` field, or in one of the ways that `jepsen` describes. A
 transaction becomes one line per step.
@@ -22,19 +22,19 @@ _DESCRIPTIVE = ("error", "node")
 """Fields that are only displayed, so any value is accepted and converted to text."""
 
 OpenTransactions = dict[Any, tuple[int, list[Step]]]
-"""Process → the position at which its transaction began, and the steps."""
+"""The start position and the steps of the transaction that each process has in flight."""
 
 
 def read_lines(content: bytes) -> tuple[list[HistoryLine], list[int]]:
     """Return the lines of a history and the line number of each in `content`.
 
-    Raises `HistoryError`.
+    Raise `HistoryError` if an entry is invalid.
     """
     entries, problems = read_entries(content)
     has_pairs = _values_are_pairs(entry for _, entry in entries)
     lines: list[HistoryLine] = []
     numbers: list[int] = []
-    begun: OpenTransactions = {}
+    open_transactions: OpenTransactions = {}
     for position, (number, entry) in enumerate(entries):
         if isinstance(entry, HistoryLine) and entry.f != "txn" and not has_pairs:
             lines.append(entry)
@@ -45,14 +45,14 @@ def read_lines(content: bytes) -> tuple[list[HistoryLine], list[int]]:
             problems.append(problem)
             continue
         try:
-            for line in _lines(fields, position, has_pairs, begun):
+            for line in _lines(fields, position, has_pairs, open_transactions):
                 lines.append(line)
                 numbers.append(number)
         except (msgspec.ValidationError, ValueError) as error:
             problems.append(Problem(number, str(error)))
     if problems:
         raise HistoryError.from_problems(problems, hint=FORMAT_HINT)
-    if len(lines) != len(entries):  # transactions were split into steps
+    if len(lines) != len(entries):  # Transactions were split into steps.
         lines = [replace(line, index=position) for position, line in enumerate(lines)]
     return list(_with_ordered_times(lines)), numbers
 
@@ -102,7 +102,7 @@ def _field_problem(number: int, fields: Any) -> Problem | None:
 def _lines(
     fields: dict[str, Any], position: int, has_pairs: bool, begun: OpenTransactions
 ) -> Iterator[HistoryLine]:
-    """Yield the line for an entry, or one line per step for a transaction. Raises `ValueError`."""
+    """Yield the line for an entry, or one line per step for a transaction. Raise `ValueError`."""
     process, f, value = fields["process"], fields["f"], fields.get("value")
     transaction = position
     if process == NEMESIS or f != "txn":
@@ -112,10 +112,10 @@ def _lines(
         steps = steps_of(value)
         begun[process] = (position, steps)
     else:
-        transaction, known = begun.pop(process, (position, []))
+        transaction, invoked_steps = begun.pop(process, (position, []))
         # Unless a transaction succeeded, the value of its completion carries no information.
-        steps = steps_of(value) if fields["type"] == "ok" else known
-        if [step[:2] for step in steps] != [step[:2] for step in known]:
+        steps = steps_of(value) if fields["type"] == "ok" else invoked_steps
+        if [step[:2] for step in steps] != [step[:2] for step in invoked_steps]:
             raise ValueError("the completed transaction differs from the one the process invoked")
     if len(steps) > 1:
         fields = {**fields, "transaction": transaction}
@@ -125,10 +125,10 @@ def _lines(
 
 
 def _with_ordered_times(lines: list[HistoryLine]) -> Iterator[HistoryLine]:
-    """Raise timestamps that lag because a client read the clock before it appended its entry.
+    """Advance timestamps that lag because a client read the clock before appending its entry.
 
-    That lag cannot make an operation complete before the entries that precede its invocation. Such
-    a time means that the file is out of order, so it is left for `History` to reject.
+    Such lag cannot make an operation complete before the entries that precede its invocation. A
+    timestamp like that means that the file is out of order, so it is left for `History` to reject.
     """
     latest = lines[0].time if lines else 0
     invoked: dict[int | str, int] = {}
@@ -138,7 +138,7 @@ def _with_ordered_times(lines: list[HistoryLine]) -> Iterator[HistoryLine]:
         if line.type == LineType.INVOKE:
             invoked[line.process] = latest
         elif line.process != NEMESIS:
-            # `line_of` uses the position as the time of an entry that has none.
+            # `parse_line` uses the position as the time of an entry that has none.
             has_time = line.time != line.index
             is_out_of_order = has_time and line.time < invoked.pop(line.process, line.time)
         yield line if line.time == latest or is_out_of_order else replace(line, time=latest)

@@ -1,7 +1,7 @@
-"""Splits a history into numbered entries. The content, not the file name, selects JSON or EDN.
+"""Splitting of a history file into entries. The content, not the name, selects JSON or EDN.
 
-In both formats, entries follow one another or form an array, and an incomplete last line is
-ignored because it means that the writer was killed.
+In both formats, entries follow one another or form an array. An incomplete last line is ignored
+because it means that the writer was killed.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _EMPTY = re.compile(rb"(?:\s|;.*|\[\s*\]|\(\s*\))*+")
 def read_entries(content: bytes) -> tuple[list[Entry], list[Problem]]:
     """Return the entries of a history and its syntax errors.
 
-    Raises `HistoryError` if the content is neither JSON nor EDN.
+    Raise `HistoryError` if the content is neither JSON nor EDN.
     """
     try:
         text = plain_text(content)
@@ -87,7 +87,7 @@ def _edn_entries(text: str) -> tuple[list[Entry], list[Problem]]:
     entries: list[Entry] = []
     try:
         for entry in read_edn_entries(text):
-            entries.append(entry)  # keeps the entries before an error
+            entries.append(entry)  # Appending keeps the entries that precede an error.
     except EdnError as error:
         is_alone_on_last_line = bool(entries) and entries[-1][0] < error.line > text.count("\n")
         if not (error.is_truncated and is_alone_on_last_line):

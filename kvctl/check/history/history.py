@@ -1,4 +1,4 @@
-"""A whole history: validated lines, paired to operations."""
+"""The `History` class, which validates history lines and pairs them into operations."""
 
 from __future__ import annotations
 
@@ -23,21 +23,44 @@ from kvctl.check.history.validation import Begun, HistoryError, Problem, problem
 
 
 class History:
-    """What the clients did, in the order of the records."""
+    """A validated record of client operations and injected faults.
+
+    Use `read` or `parse` to load a history, or pass `HistoryLine`s to the constructor.
+    """
 
     def __init__(self, lines: Iterable[HistoryLine], *, line_numbers: Sequence[int] = ()) -> None:
-        """Pair the lines into operations. Raises `HistoryError` if any line is invalid.
+        """Validate the lines and pair each invocation with its completion.
 
-        `line_numbers` gives the position of each line in its file, for error messages.
+        An invocation without a completion becomes an operation with the outcome `info`.
+
+        Args:
+            lines: The invocations, completions and fault lines, in the order they happened.
+            line_numbers: The position of each line in its file, for error messages. By default,
+                the lines are numbered from 1.
+
+        Raises:
+            HistoryError: A line is invalid or out of order, or does not match its invocation.
         """
         self.lines = tuple(lines)
+        """All lines in order, including those that describe faults."""
         self.line_numbers = line_numbers or range(1, len(self.lines) + 1)
+        """The position of each line in its file."""
         self.operations = _paired(self.lines, self.line_numbers)
-        """In the order in which they began."""
+        """The client operations, in invocation order."""
 
     @classmethod
     def read(cls, path: Path | str) -> History:
-        """Read a JSON or EDN file. Raises `HistoryError` if it is invalid or unreadable."""
+        """Read a history from a file.
+
+        Args:
+            path: A JSON, JSON Lines or EDN file. The format is detected from the content.
+
+        Returns:
+            The validated history.
+
+        Raises:
+            HistoryError: The file cannot be read or is not a valid history.
+        """
         try:
             content = Path(path).read_bytes()
         except OSError as error:
@@ -46,16 +69,28 @@ class History:
 
     @classmethod
     def parse(cls, content: bytes | str) -> History:
-        """Parse a history, detecting whether it is JSON or EDN. Raises `HistoryError`."""
+        """Parse a history from text.
+
+        Args:
+            content: JSON, JSON Lines or EDN. The format is detected automatically, and a
+                truncated last line is ignored.
+
+        Returns:
+            The validated history.
+
+        Raises:
+            HistoryError: The content is not a valid history.
+        """
         lines, numbers = read_lines(content.encode() if isinstance(content, str) else content)
         return cls(lines, line_numbers=numbers)
 
     def to_json_lines(self) -> bytes:
-        """The content of a `history.jsonl`."""
+        """Return the history as UTF-8 JSON Lines, the format of `history.jsonl`."""
         return b"".join(msgspec.json.encode(line) + b"\n" for line in self.lines)
 
     @cached_property
     def by_key(self) -> Mapping[str | None, tuple[Operation, ...]]:
+        """The operations on each key, in invocation order. A single-key history uses key None."""
         keys: dict[str | None, list[Operation]] = {}
         for operation in self.operations:
             keys.setdefault(operation.key, []).append(operation)
@@ -63,46 +98,47 @@ class History:
 
     @cached_property
     def faults(self) -> tuple[Fault, ...]:
-        """The faults, in the order in which they began."""
-        found: dict[object, Fault] = {}
+        """The injected faults, in the order in which they began."""
+        faults: dict[object, Fault] = {}
         for line in self.lines:
             note = fault_note(line)
             if note is None or note.id is None:
                 continue
-            if note.id in found:
-                found[note.id] = msgspec.structs.replace(
-                    found[note.id], ended_ns=line.time, error=line.error, hits=note.hits
+            if note.id in faults:
+                faults[note.id] = msgspec.structs.replace(
+                    faults[note.id], ended_ns=line.time, error=line.error, hits=note.hits
                 )
             else:
-                found[note.id] = Fault(line.f, note.what, line.time, None, line.error, note.hits)
-        return tuple(found.values())
+                faults[note.id] = Fault(line.f, note.what, line.time, None, line.error, note.hits)
+        return tuple(faults.values())
 
     def count(self, outcome: Outcome) -> int:
+        """Return the number of operations that ended with `outcome`, a member of `Outcome`."""
         return sum(operation.outcome is outcome for operation in self.operations)
 
 
 def _paired(lines: Sequence[HistoryLine], numbers: Sequence[int]) -> tuple[Operation, ...]:
-    problems: dict[int, Problem] = {}  # one per line of the file, even for a transaction
-    begun: list[HistoryLine] = []
-    ended: dict[int, Operation] = {}
-    under_way: dict[int | str, Begun] = {}
-    above: HistoryLine | None = None
+    problems: dict[int, Problem] = {}  # One per line of the file, even for a transaction.
+    invocations: list[HistoryLine] = []
+    completed: dict[int, Operation] = {}
+    in_flight: dict[int | str, Begun] = {}
+    previous: HistoryLine | None = None
     for number, line in zip(numbers, lines, strict=True):
-        if problem := problem_of(number, line, above, under_way.get(line.process)):
+        if problem := problem_of(number, line, previous, in_flight.get(line.process)):
             problems.setdefault(number, problem)
-        above = line
+        previous = line
         if line.process == NEMESIS:
             continue
         if line.type == LineType.INVOKE:
-            begun.append(line)
-            under_way[line.process] = number, line
-        elif line.process in under_way:
-            _, invocation = under_way.pop(line.process)
+            invocations.append(line)
+            in_flight[line.process] = number, line
+        elif line.process in in_flight:
+            _, invocation = in_flight.pop(line.process)
             if not problem:
-                ended[invocation.index] = _operation(invocation, line)
+                completed[invocation.index] = _operation(invocation, line)
     if problems:
         raise HistoryError.from_problems(problems.values())
-    return tuple(ended.get(line.index) or _operation(line, None) for line in begun)
+    return tuple(completed.get(line.index) or _operation(line, None) for line in invocations)
 
 
 def _operation(begin: HistoryLine, end: HistoryLine | None) -> Operation:

@@ -1,25 +1,26 @@
-"""Histories in the format of Jepsen's tools.
+"""Conversion between kvctl's histories and the formats of Jepsen's tools.
 
-Jepsen has no field for the key. Elle has it in each step of a transaction. Its registers are read
-and written, and its lists read and appended to. Jepsen's other checkers have no keys at all;
-`jepsen.independent` puts the key beside the value, and takes the history apart again:
+Jepsen has no field for the key. Elle, which checks registers and lists, puts the key in each step
+of a transaction. Jepsen's other checkers handle a single key; `jepsen.independent` pairs the key
+with the value and splits the history by key before checking:
 
-    ours       {"f": "write",  "key": "k1", "value": "2.1"}
-    Elle       {:f :txn, :value [[:w "k1" "2.1"]]}         registers, unless keys are deleted; lists
-    others     {:f :add, :value ["k1" "2.1"]}              by itself: {:f :add, :value "2.1"}
+    kvctl      {"f": "write",  "key": "k1", "value": "2.1"}
+    Elle       {:f :txn, :value [[:w "k1" "2.1"]]}       lists, and registers without deletes
+    others     {:f :add, :value ["k1" "2.1"]}            after the split: {:f :add, :value "2.1"}
 
 `entries` reads all of these from JSON or EDN, and also single-key histories with plain values.
 
-A transaction of several steps is taken apart, since models judge one key at a time:
+A multi-step transaction is split into one operation per step, because models check one key at a
+time:
 
     {:process 0, :type :ok, :f :txn, :value [[:append "x" 1] [:r "y" [2]]]}
 
-    process 0       append x 1       with the other operations of x
-    process 0/1     read y [2]       with those of y, at the same time
+    process 0       append x 1       checked with the other operations on x
+    process 0/1     read y [2]       checked with those on y, over the same interval
 
-All steps happened at one moment between the beginning and the end of their transaction. So if there
-is an order of the transactions, there is one of the operations of each key. The checker
-`transaction_order` judges whether those orders fit together.
+All steps take effect at one instant between the invocation and the completion of their transaction.
+If the transactions have a valid order, so do the operations on each key. The `serializability`
+checker tests whether the per-key orders are compatible.
 """
 
 from __future__ import annotations
@@ -34,14 +35,14 @@ from kvctl.check.history.edn import Keyword, write_edn
 from kvctl.check.history.operation import NEMESIS, HistoryLine, LineType
 
 _ELLES = {"read": "r", "write": "w", "append": "append"}
-"""The names of steps in Elle, by ours."""
-_OURS = {name: ours for ours, name in _ELLES.items()}
+"""Elle's name for each kvctl operation."""
+_OURS = {name: f for f, name in _ELLES.items()}
 Step = tuple[str, Any, Any]
-"""What it does, the key, the value."""
+"""The operation name, key and value of one step of a transaction."""
 
 
 def lines_to_edn(lines: Iterable[HistoryLine]) -> Iterator[str]:
-    """One map for each line, or for the lines of one transaction."""
+    """Yield an EDN map for each line, merging the lines of a transaction into one map."""
     collected = list(lines)
     is_for_elle = _is_for_elle([line for line in collected if line.process != NEMESIS])
     for _, group in groupby(collected, key=_place_in_transaction):
@@ -50,11 +51,11 @@ def lines_to_edn(lines: Iterable[HistoryLine]) -> Iterator[str]:
         is_fault = line.process == NEMESIS
         kind, f, value, error = line.type, line.f, line.value, line.error
         if is_for_elle and not is_fault:
-            f, value = "txn", [[Keyword(_ELLES[one.f]), one.key, one.value] for one in steps]
+            f, value = "txn", [[Keyword(_ELLES[step.f]), step.key, step.value] for step in steps]
         elif line.key is not None:
             value = [line.key, value]
         if line.siblings is not None and line.value is None:
-            # Jepsen has none, and would take it for a read of a key that was never written.
+            # Jepsen has no siblings and would treat this as a read of an unwritten key.
             kind, error = LineType.FAIL, f"the read returned {len(line.siblings)} siblings"
         document = {
             "index": line.index,
@@ -65,36 +66,36 @@ def lines_to_edn(lines: Iterable[HistoryLine]) -> Iterator[str]:
             "time": line.time,
             **({} if error is None else {"error": error}),
         }
-        yield write_edn({Keyword(name): one for name, one in document.items()})
+        yield write_edn({Keyword(name): item for name, item in document.items()})
 
 
 def independent(lines: Iterable[HistoryLine]) -> dict[str, list[HistoryLine]]:
-    """Key → its history by itself, with the faults, as `jepsen.independent` takes one apart.
+    """Return a separate history for each key, including the faults, like `jepsen.independent`.
 
-    None for lists: only Elle judges those, and it has keys.
+    The result is empty for a list workload, because only Elle checks lists and Elle supports keys.
     """
     collected = list(lines)
     if any(line.f == "append" for line in collected):
         return {}
-    found: dict[str, list[HistoryLine]] = {
+    by_key: dict[str, list[HistoryLine]] = {
         line.key: [] for line in collected if line.key is not None
     }
     for line in collected:
-        concerned = found.values() if line.key is None else [found[line.key]]
-        for one in concerned:
-            one.append(msgspec.structs.replace(line, index=len(one), key=None))
-    return found
+        affected = by_key.values() if line.key is None else [by_key[line.key]]
+        for subhistory in affected:
+            subhistory.append(msgspec.structs.replace(line, index=len(subhistory), key=None))
+    return by_key
 
 
 def _is_for_elle(lines: list[HistoryLine]) -> bool:
-    """Whether Elle has such operations: on lists, or on registers that nobody deletes."""
+    """Return whether Elle can check the lines: lists, or keyed registers without deletes."""
     names = {line.f for line in lines}
     has_keys = any(line.key is not None for line in lines)
     return "append" in names or (has_keys and "write" in names and names <= {"read", "write"})
 
 
 def _place_in_transaction(line: HistoryLine) -> tuple[int, str]:
-    """Equal for the lines that were one entry."""
+    """Return an ID that is equal for the lines that came from the same entry."""
     return (line.index, "") if line.transaction is None else (-1 - line.transaction, line.type)
 
 
@@ -103,13 +104,13 @@ def is_transaction(form: dict[str, Any]) -> bool:
     if form.get("f") is not None:
         return bool(form["f"] == "txn")
     value = form.get("value")
-    return isinstance(value, list) and all(isinstance(one, list) for one in value)
+    return isinstance(value, list) and all(isinstance(step, list) for step in value)
 
 
 def steps_of(value: Any) -> list[Step]:
-    """The steps in the value of a transaction. Raises `ValueError`."""
+    """Return the steps in a transaction's value. Raise `ValueError` if it is malformed."""
     if not isinstance(value, list) or not all(
-        isinstance(one, list) and len(one) == 3 and isinstance(one[0], str) for one in value
+        isinstance(step, list) and len(step) == 3 and isinstance(step[0], str) for step in value
     ):
         raise ValueError(
             "expected a list of transaction steps, each with an operation, a key and a value"

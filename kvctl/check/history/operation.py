@@ -1,14 +1,16 @@
-"""One operation of one client, as two lines: it begins, and it ends in one of three ways.
+"""The lines of a history, and the operations and faults that they describe.
+
+Each client operation is recorded as an invocation and a completion:
 
     {"index":6,"process":2,"type":"invoke","f":"write","key":"k1","value":"2.1","time":41250000}
     {"index":9,"process":2,"type":"ok","f":"write","key":"k1","value":"2.1","time":43810000}
 
-The format and the meanings are Jepsen's: `ok`, it was done; `fail`, it was definitely not done;
-`info`, the outcome is unknown, and it may still be done at any later time. A process has one
-operation at a time. After an `info` the process ends, and its client continues as a process with a
-new number.
+The format and its semantics are Jepsen's. `ok` means that the operation took effect, `fail` that it
+definitely did not, and `info` that the outcome is unknown and it may still take effect at any later
+time. A process runs one operation at a time. After an `info`, the process ends and its client
+continues under a new process number.
 
-Lines of the process `nemesis` describe faults; see `Fault`.
+Lines of the `nemesis` process describe faults; see `Fault`.
 """
 
 from __future__ import annotations
@@ -21,11 +23,11 @@ import msgspec
 NEMESIS = "nemesis"
 """The process that injects faults."""
 SHOWN_MAX = 8
-"""Maximum elements of a list that are shown."""
+"""The maximum number of list elements that `format_value` includes."""
 
 
 class LineType(StrEnum):
-    """The type of a line."""
+    """The type of a history line: an invocation, or a completion with its `Outcome`."""
 
     INVOKE = "invoke"
     OK = "ok"
@@ -34,7 +36,12 @@ class LineType(StrEnum):
 
 
 class Outcome(StrEnum):
-    """How an operation ended. One without an end counts as `info`."""
+    """The outcome of an operation, as Jepsen defines it.
+
+    `OK` means that the operation took effect, and `FAIL` that it definitely did not. `INFO` means
+    that it is indeterminate: it may take effect at any time after its invocation, or never. An
+    operation without a completion has the outcome `INFO`.
+    """
 
     OK = "ok"
     FAIL = "fail"
@@ -78,70 +85,94 @@ class HistoryLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 def line_of(fields: Any, place: int) -> HistoryLine:
-    """A line as other tools write it, at this place of the history.
+    """Convert the fields that another tool wrote to the line at `position` in the history.
 
-    Data frames have numbers with a point in every column, and null where a field is missing; some
-    tools number and time nothing. Raises `msgspec.ValidationError`.
+    The conversion is lenient because data frames write integers as floats and missing fields as
+    null, and some tools omit the index and time. Raise `msgspec.ValidationError` if the fields are
+    invalid.
     """
     if not isinstance(fields, dict):
         raise msgspec.ValidationError("expected an object")
-    given = {name: value for name, value in fields.items() if value is not None}
-    key = _whole(given.get("key"))
-    known = {
+    present = {name: value for name, value in fields.items() if value is not None}
+    key = _whole(present.get("key"))
+    complete = {
         "index": place,
         "time": place,
         "value": None,
-        **given,
+        **present,
         "key": None if key is None else str(key),
     }
-    return msgspec.convert(known, HistoryLine, strict=False)
+    return msgspec.convert(complete, HistoryLine, strict=False)
 
 
 class Operation(msgspec.Struct, frozen=True):
-    """A whole operation. Fields without a text are those of `HistoryLine`."""
+    """An invocation paired with its completion. Instances are immutable.
+
+    `str(operation)` returns a description such as `process 3 write 3.7 (ok)`.
+    """
 
     process: int | str
+    """The client process that ran the operation."""
     f: str
+    """The operation name: read, write, delete, cas, add, remove or append."""
     key: str | None
+    """The key, or None in a single-key history."""
     value: Any
-    """The value of the line that ended it, if that was `ok`; else of the line that began it."""
+    """The value in the completion if the outcome is `ok`, and in the invocation otherwise.
+
+    Lists, sets and maps are converted to tuples, and booleans to enum members that differ from 1
+    and 0.
+    """
     outcome: Outcome
+    """Whether the operation succeeded, failed or is indeterminate."""
     invoked: int
-    """Index at which it began."""
+    """The history index of the invocation, which also identifies the operation."""
     completed: int | None
-    """Index at which it ended; None: its effect may come at any time after `invoked`."""
+    """The history index of the completion, or None if the operation is indeterminate."""
     invoked_ns: int = 0
+    """The time of the invocation, in nanoseconds since the start of the run."""
     completed_ns: int | None = None
-    """When it ended for its client, whatever the outcome; None if it never did."""
+    """The time of the completion, whatever the outcome, or None if no completion was recorded."""
     siblings: tuple[Any, ...] | None = None
+    """All values, if a read returned several. A None element is a tombstone."""
     saw: tuple[Any, ...] | None = None
+    """The values that this write supersedes: () for a blind write, None for the current value."""
     node: str | None = None
+    """The node that coordinated the request, if known."""
     replicas: tuple[str, ...] | None = None
+    """The replicas that acknowledged the write or responded to the read, if known."""
     final: bool = False
+    """Whether this is a final read, made after all faults ended and the store converged."""
     error: str | None = None
+    """The error message in the completion, if any."""
     transaction: int | None = None
+    """For a step of a multi-step transaction, the position at which the transaction began."""
 
     def precedes(self, other: Operation) -> bool:
-        """Whether it ended before the other one began."""
+        """Return whether this operation completed before the `other` operation was invoked.
+
+        An indeterminate operation precedes no other operation.
+        """
         return self.completed is not None and self.completed < other.invoked
 
     @property
     def shown(self) -> str:
-        """The value written or read, as text for people."""
+        """The value or siblings formatted for display, with long lists truncated."""
         return text_of(self.siblings if self.siblings is not None else self.value)
 
     def __str__(self) -> str:
-        """`process 3 write 3.7 (ok)`, for people."""
-        what = self.f if self.f == "delete" else f"{self.f} {self.shown}"
-        return f"process {self.process} {what} ({self.outcome})"
+        """Return a description such as `process 3 write 3.7 (ok)`."""
+        action = self.f if self.f == "delete" else f"{self.f} {self.shown}"
+        return f"process {self.process} {action} ({self.outcome})"
 
 
 class FaultNote(msgspec.Struct, frozen=True):
-    """The `value` of a line of the nemesis, as `kvctl check` writes them.
+    """The `value` of a nemesis line that `kvctl check` wrote.
 
-    `{"id": 3, "what": "n1", "phase": "begin"}`, at the end `"phase": "end", "hits": 12`; and after
-    the last fault `{"settled": true, "seconds": 1.4}`. With `"settled": false`, `"disturbed": true`
-    means that something outside the run broke or ended the store.
+    A fault starts with `{"id": 3, "what": "n1", "phase": "begin"}` and ends with
+    `"phase": "end", "hits": 12`. After the last fault, `{"settled": true, "seconds": 1.4}` records
+    convergence. With `"settled": false`, `"disturbed": true` means that something outside the run
+    broke or stopped the store.
     """
 
     id: int | str | None = None
@@ -154,43 +185,45 @@ class FaultNote(msgspec.Struct, frozen=True):
 
 
 def fault_note(line: HistoryLine) -> FaultNote | None:
-    """What a line of the nemesis says; None if another tool wrote it, in its own way.
+    """Return the note in a nemesis line, or None for a client's line or another tool's format.
 
-    Raises `msgspec.ValidationError`.
+    Raise `msgspec.ValidationError` if the note is malformed.
     """
     is_ours = isinstance(line.value, dict) and line.value.keys() & {"id", "settled"}
     return msgspec.convert(line.value, FaultNote) if line.process == NEMESIS and is_ours else None
 
 
 class Fault(msgspec.Struct, frozen=True):
-    """A fault, from the two lines of the nemesis about it; `f` is its kind."""
+    """An injected fault, built from the nemesis lines for its start and its end."""
 
     kind: str
+    """The kind of fault, such as `kill` or `partition`."""
     what: str
-    """The nodes or links."""
+    """The affected nodes or links."""
     began_ns: int
+    """The start time, in nanoseconds since the start of the run."""
     ended_ns: int | None
-    """None: until the end of the history."""
+    """The end time, or None if the fault lasted until the end of the history."""
     error: str | None
-    """Why it affected nothing, if that is known."""
+    """The reason that the fault had no effect, if known."""
     hits: int
-    """How many messages on a link, or processes, it affected."""
+    """The number of messages or processes that the fault affected."""
 
 
 def text_of(value: Any) -> str:
-    """A value for people: `nothing` for null; a long list is cut."""
+    """Format a value for display. None becomes `nothing`, and a long list is truncated."""
     if value is None:
         return "nothing"
     if isinstance(value, tuple | list):
-        shown = [text_of(one) for one in value[:SHOWN_MAX]]
+        parts = [text_of(item) for item in value[:SHOWN_MAX]]
         if len(value) > SHOWN_MAX:
-            shown.append(f"and {len(value) - SHOWN_MAX} more")
-        return "[" + ", ".join(shown) + "]"
+            parts.append(f"and {len(value) - SHOWN_MAX} more")
+        return "[" + ", ".join(parts) + "]"
     return str(value)
 
 
 class Truth(Enum):
-    """True or false as a value, because Python's own are equal to 1 and 0."""
+    """A boolean that, unlike Python's `True` and `False`, is not equal to 1 or 0."""
 
     TRUE = "true"
     FALSE = "false"
@@ -200,18 +233,18 @@ class Truth(Enum):
 
 
 def frozen_value(value: Any) -> Any:
-    """The value with tuples for lists and maps, so that it can be a member of a set."""
+    """Return a hashable form of `value`, with lists, sets and maps converted to tuples."""
     if isinstance(value, bool):
         return Truth.TRUE if value else Truth.FALSE
     if isinstance(value, list | tuple):
-        return tuple(frozen_value(one) for one in value)
+        return tuple(frozen_value(item) for item in value)
     if isinstance(value, dict):
         return frozen_value(set(frozen_value(list(value.items()))))
     if isinstance(value, set | frozenset):
-        return tuple(sorted((frozen_value(one) for one in value), key=repr))
+        return tuple(sorted((frozen_value(item) for item in value), key=repr))
     return _whole(value)
 
 
 def _whole(value: Any) -> Any:
-    """3 for 3.0; anything else as it is."""
+    """Convert a float such as 3.0 to an int, and return any other value unchanged."""
     return int(value) if isinstance(value, float) and value.is_integer() else value

@@ -1,7 +1,7 @@
-"""Writes a history while clients work: one line when an operation begins, one when it ends.
+"""Recording of a history while clients run.
 
-Clients are threads, and one lock gives all lines one order. A client records the end of an
-operation before it continues, so an operation that ended before another began has the lower index.
+Clients are threads, and one lock puts all lines in a total order. A client records a completion
+before it continues, so an operation that completed before another was invoked has the lower index.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ import msgspec
 from kvctl.check.history.operation import HistoryLine, LineType
 
 LINES_PER_WRITE = 256
-"""Lines are encoded together, which takes a third of the time."""
+"""The number of lines that are encoded as a batch, which cuts the encoding time to a third."""
 
 
 class Recorder:
-    """Keeps the lines, and writes them to a file as the run goes on."""
+    """A thread-safe list of history lines that is optionally streamed to a file."""
 
     def __init__(self, path: Path | None = None) -> None:
-        """`path`: a file, which is overwritten. Raises `OSError`."""
+        """Create or overwrite the file at `path`, if given. Raise `OSError` on failure."""
         self.failure: OSError | None = None
-        """Why the file is not complete. All lines are still in `lines`."""
+        """The error that left the file incomplete, if any. `lines` is always complete."""
         self.lines: list[HistoryLine] = []
         self._lock = threading.Lock()
         self._file = None if path is None else path.open("wb")
@@ -34,9 +34,9 @@ class Recorder:
         self._began_ns = time.monotonic_ns()
 
     def note(
-        self, process: int | str, type: LineType, f: str, key: str | None, value: Any, **more: Any
+        self, process: int | str, type: LineType, f: str, key: str | None, value: Any, **fields: Any
     ) -> HistoryLine:
-        """Record one line. `more`: the other fields of `HistoryLine`. HOT PATH."""
+        """Append and return a line. `fields` are the optional fields of `HistoryLine`. HOT PATH."""
         with self._lock:
             line = HistoryLine(
                 index=len(self.lines),
@@ -46,7 +46,7 @@ class Recorder:
                 key=key,
                 value=value,
                 time=time.monotonic_ns() - self._began_ns,
-                **more,
+                **fields,
             )
             self.lines.append(line)
             if line.index >= self._written + LINES_PER_WRITE:
@@ -62,7 +62,7 @@ class Recorder:
         self._written = len(self.lines)
 
     def close(self) -> None:
-        """Finish the file; idempotent."""
+        """Write the remaining lines and close the file. Calling this again has no effect."""
         if self._file is not None:
             self._write()
             try:

@@ -1,4 +1,4 @@
-"""Validates the lines of a history, and reports each cause of a problem once."""
+"""Validation of history lines, and the error that reports each cause of a problem once."""
 
 from __future__ import annotations
 
@@ -28,17 +28,33 @@ class Problem(NamedTuple):
 
 
 class HistoryError(KvctlError):
-    """The input is not a valid history. `problems` has one message for each invalid line."""
+    """The input is not a valid history.
+
+    The message names each cause once, with a count and line numbers.
+
+    Args:
+        problems: A description of each problem.
+        hint: A suggestion for fixing the input.
+    """
 
     exit_code = ExitCode.USAGE
 
     def __init__(self, problems: Sequence[str], hint: str = "") -> None:
         self.problems = tuple(problems)
+        """One message for each invalid line, or a single message if the input is unreadable."""
         super().__init__("; ".join(problems), hint=hint)
 
     @classmethod
     def from_problems(cls, problems: Iterable[Problem], hint: str = "") -> HistoryError:
-        """Create an error whose message names each cause once, with a count and line numbers."""
+        """Create an error that groups problems by cause.
+
+        Args:
+            problems: The invalid lines, in any order.
+            hint: A suggestion for fixing the input.
+
+        Returns:
+            An error whose message names each cause once, with a count and line numbers.
+        """
         ordered = sorted(problems, key=attrgetter("number"))
         summary = ProblemSummary()
         for problem in ordered:
@@ -49,7 +65,7 @@ class HistoryError(KvctlError):
 
 
 Begun = tuple[int, HistoryLine]
-"""The number and the content of the line with which an operation began."""
+"""The line number and the content of an invocation."""
 
 
 def type_problem(number: int, type: object) -> Problem | None:
@@ -62,9 +78,9 @@ def type_problem(number: int, type: object) -> Problem | None:
 def problem_of(
     number: int, line: HistoryLine, above: HistoryLine | None, begun: Begun | None
 ) -> Problem | None:
-    """Return the reason why `line` cannot follow `above`, if there is one.
+    """Return the reason that `line` cannot follow `previous`, or None if it can.
 
-    `begun` is the operation that the line's process has in flight.
+    `in_flight` is the invocation that the line's process has not completed yet, if any.
     """
     if above is not None and line.index <= above.index:
         return Problem(number, "indexes must increase", f"{line.index} follows {above.index}")
@@ -87,11 +103,14 @@ def _pairing_problem(number: int, line: HistoryLine, begun: Begun | None) -> Pro
             return None
         detail = f"{line.f} by process {line.process}"
         return Problem(number, "completion without an invocation", detail)
-    first, known = begun
+    first, invocation = begun
     if line.type == LineType.INVOKE:
-        detail = f"process {line.process} invoked {known.f} on line {first}"
+        detail = f"process {line.process} invoked {invocation.f} on line {first}"
         return Problem(number, "invocation while another operation is in flight", detail)
-    if (line.f, line.key) != (known.f, known.key):
-        detail = f"{line.f} on key {line.key}, but line {first} has {known.f} on key {known.key}"
+    if (line.f, line.key) != (invocation.f, invocation.key):
+        detail = (
+            f"{line.f} on key {line.key}, but line {first} has {invocation.f} on key "
+            f"{invocation.key}"
+        )
         return Problem(number, "completion does not match its invocation", detail)
     return None

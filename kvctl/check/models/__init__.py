@@ -1,8 +1,8 @@
-"""What the operations of a workload mean, each in two views.
+"""Data models, which define the semantics of a workload's operations.
 
-* `model`: the two views: a sequential specification (`step`), for linearizability; and what each
-  change adds and ends (`Change`), for guarantees that need no single order of all operations.
-* `register`: one value, written, read, deleted, compared and swapped.
+* `base`: the `Model` interface. It has a sequential specification for linearizability, and an
+  element view for the guarantees that need no total order.
+* `register`: a single value with read, write, delete and compare-and-set.
 * `collection`: a set, a cart, a list and a counter.
 """
 
@@ -15,4 +15,4 @@ from kvctl.check.models.register import Register
 MODELS: dict[str, Model] = {
     model.name: model for model in (Register(), Collection(), Cart(), Counter(), AppendList())
 }
-"""By the name of the workload."""
+"""The models by workload name."""

@@ -1,13 +1,13 @@
-"""A model describes one kind of data, in two ways.
+"""The `Model` interface, which describes a data type in two ways.
 
-As a state machine: `step` takes a state and a finished operation. It returns the next state, or
-`IMPOSSIBLE` if a single copy could not have given that answer.
+As a state machine: `step` takes a state and a completed operation. It returns the next state, or
+`IMPOSSIBLE` if an unreplicated store could not have returned that response.
 
-As elements: a change adds at most one element, and ends (supersedes) others. A write to a register
-ends the values that its writer had seen, or all current ones. An addition to a set ends nothing. A
-read shows elements. This is enough to know what a read must account for, in whatever order replicas
-received the changes (`kvctl.check.checkers.supersession`). Elements must be distinct, so
-workloads write each value once.
+As elements: a change adds at most one element and supersedes others, and a read returns elements. A
+write to a register supersedes the values that its writer had seen, or all current values. An
+addition to a set supersedes nothing. This is enough to determine what a read must account for,
+regardless of the order in which replicas received the changes (see
+`kvctl.check.checkers.supersession`). Elements must be unique, so workloads write each value once.
 """
 
 from __future__ import annotations
@@ -26,43 +26,45 @@ class Impossible:
 
 
 IMPOSSIBLE: Final = Impossible()
-"""Returned instead of a next state."""
+"""The result of `Model.step` for an operation that cannot happen in the given state."""
 
 
 class Change(NamedTuple):
-    """What an operation adds and ends."""
+    """The element that an operation adds and the elements that it supersedes."""
 
     operation: Operation
     name: Hashable
-    """The element that it adds; None if it only ends others."""
+    """The added element, or None if the operation adds none, as with a delete."""
     ends: tuple[Hashable, ...] | None
-    """The elements that it ends; None: all current ones. None as an element stands for every change
-    without a name that its client may have seen."""
+    """The superseded elements, or None for all current elements.
+
+    A None inside the tuple represents every delete that the client may have seen.
+    """
 
 
 class Model(ABC):
-    """One kind of data. Models have no state of their own."""
+    """The semantics of one data type. Models are immutable."""
 
     name: str
     initial: Hashable = None
     """The state before the first operation."""
     removals_hide = False
-    """Whether a removal may have ended an element although a read shows other elements."""
+    """Whether any read may reflect a removal, even if it returns other elements."""
     may_return = False
-    """Whether an element may come back after it was ended."""
+    """Whether a removed element may legitimately reappear."""
     has_elements = True
-    """Whether reads show elements that can be told apart."""
+    """Whether reads return individually identifiable elements."""
     known: tuple[str, ...]
-    """Its operations, by their `f`."""
+    """The supported values of `Operation.f`."""
 
     def misfit(self, operation: Operation) -> str:
-        """Why this is not an operation of the model, as the end of a sentence; "" if it is one."""
+        """Return a clause that explains why `operation` is invalid here, or "" if it is valid."""
         if operation.f not in self.known:
             return (
                 f"the {self.name} workload supports only {', '.join(self.known)}, not {operation.f}"
             )
-        was_answered = operation.outcome is Outcome.OK or not self.is_read(operation)
-        if was_answered and not self.takes(operation):
+        has_value = operation.outcome is Outcome.OK or not self.is_read(operation)
+        if has_value and not self.takes(operation):
             return (
                 f"{text_of(operation.value)} is not a valid {operation.f} value in the "
                 f"{self.name} workload"
@@ -70,48 +72,47 @@ class Model(ABC):
         return ""
 
     def takes(self, operation: Operation) -> bool:
-        """Whether the operation can have this value. By default any."""
+        """Return whether the operation's value is valid. By default, every value is."""
         return True
 
     @abstractmethod
     def step(self, state: Any, operation: Operation) -> Hashable | Impossible:
-        """The state after an operation that is no `misfit`; `IMPOSSIBLE` if it could not have this
-        outcome."""
+        """Return the state after a valid operation, or `IMPOSSIBLE` if `state` contradicts it."""
 
     @abstractmethod
     def change(self, operation: Operation) -> Change:
-        """What a change adds and ends. Not for reads."""
+        """Return what `operation` adds and supersedes. It must not be a read."""
 
     def informed_by(self, operations: Sequence[Operation]) -> Model:
-        """A model that uses what these operations read to exclude impossible orders early."""
+        """Return a model that uses the reads in `operations` to speed up the search."""
         return self
 
     def has_order(self, operations: Sequence[Operation]) -> bool | None:
-        """Whether one copy could have given all answers; None if that needs a search."""
+        """Return whether `operations` are linearizable, or None if only a search can decide."""
         return None
 
     def is_read(self, operation: Operation) -> bool:
         return operation.f == "read"
 
     def is_answered(self, operation: Operation) -> bool:
-        """Whether it has an answer that depends on the state."""
+        """Return whether `operation` succeeded with a response that depends on the state."""
         return self.is_read(operation) and operation.outcome is Outcome.OK
 
     def shown(self, read: Operation) -> tuple[Hashable, ...]:
-        """The elements that a read returned."""
+        """Return the elements that `read` observed."""
         return tuple(read.value or ())
 
     def without(self, operation: Operation, names: Set[Hashable]) -> Operation | None:
-        """The operation without some elements; None if nothing is left of it.
+        """Return `operation` with the `removed` elements deleted, or None if nothing remains.
 
-        A linearizable history stays linearizable if this is done to all its operations, with names
-        that `removable` returned.
+        Applying this to every operation of a linearizable history leaves it linearizable, provided
+        that the elements come from `removable_elements`.
         """
         if operation.f != "read":
             return None if operation.value in names else operation
-        left = tuple(one for one in operation.value or () if one not in names)
-        return msgspec.structs.replace(operation, value=left)
+        remaining = tuple(element for element in operation.value or () if element not in names)
+        return msgspec.structs.replace(operation, value=remaining)
 
     def removable(self, operations: tuple[Operation, ...]) -> set[Hashable]:
-        """The elements that can be left out of a history by `without`."""
-        return {one.value for one in operations if not self.is_read(one)}
+        """Return the elements that `without_elements` can safely remove from the history."""
+        return {op.value for op in operations if not self.is_read(op)}

@@ -1,12 +1,13 @@
-"""Values with many elements: a set, a cart, a list and a counter.
+"""Models of values with many elements: a set, a cart, a list and a counter.
 
-Elements are added to a set. A cart also allows removal. A list keeps an order: it is Elle's
-`list-append`, with one operation in each transaction. A counter shows only the sum.
+A set supports additions, and a cart also supports removals. A list is ordered, like Elle's
+`list-append` with one operation per transaction. A counter exposes only its sum.
 
-A search keeps every state that it has reached. A large state is a number with a bit per element.
+The linearizability search stores every state that it visits, so it represents a set as an integer
+with one bit per element.
 
-The cart is the example of the Dynamo paper (section 4.4). Concurrent versions are merged as a
-union, so an addition is never lost, but a removed element may come back.
+The cart is the example from the Dynamo paper (section 4.4). Concurrent versions are merged by
+union, so an addition is never lost, but a removed element may reappear.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _NOTHING: frozenset[Hashable] = frozenset()
 
 
 class Collection(Model):
-    """`add` one element, `read` all."""
+    """A grow-only set: `add` inserts one element, and `read` returns all elements."""
 
     name = "set"
     initial: Hashable = _NOTHING
@@ -42,11 +43,11 @@ class Collection(Model):
         return after
 
     def _element(self, value: Hashable) -> Any:
-        """The state that has only this element."""
+        """Return the state that contains only `value`."""
         return frozenset({value})
 
     def _whole(self, read: Operation) -> Hashable:
-        """The state that a read shows."""
+        """Return the state that `read` observed."""
         return frozenset(read.value or ())
 
     def change(self, operation: Operation) -> Change:
@@ -56,21 +57,21 @@ class Collection(Model):
 
 
 class _InBits(Collection):
-    """A collection whose state is a number, with one bit for each element."""
+    """A collection whose state is an integer with one bit per element."""
 
     initial = 0
 
     def __init__(self, operations: Sequence[Operation]) -> None:
-        changed = dict.fromkeys(one.value for one in operations if one.f != "read")
-        self._bits = {element: 1 << place for place, element in enumerate(changed)}
+        changed = dict.fromkeys(op.value for op in operations if op.f != "read")
+        self._bits = {element: 1 << position for position, element in enumerate(changed)}
         self._reads = {
-            one.invoked: sum(map(self._element, set(one.value or ())))
-            for one in operations
-            if one.f == "read"
+            op.invoked: sum(map(self._element, set(op.value or ())))
+            for op in operations
+            if op.f == "read"
         }
 
     def _element(self, value: Hashable) -> int:
-        """A bit; of what nobody added, one that no state has."""
+        """Return the bit for `value`. An element that was never added gets a bit in no state."""
         return self._bits.get(value, 1 << len(self._bits))
 
     def _whole(self, read: Operation) -> int:
@@ -78,7 +79,7 @@ class _InBits(Collection):
 
 
 class Cart(Collection):
-    """`add` and `remove` one element, `read` all."""
+    """A set that also supports `remove`, and in which removed elements may reappear."""
 
     name = "cart"
     known = ("read", "add", "remove")
@@ -87,29 +88,29 @@ class Cart(Collection):
 
 
 class AppendList(Model):
-    """`append` one element, `read` all in their order."""
+    """A list: `append` adds one element at the end, and `read` returns all elements in order."""
 
     name = "append"
     initial = ()
     known = ("read", "append")
 
     def __init__(self, order: tuple[Hashable, ...] = ()) -> None:
-        """`order`: the known first elements of the final list."""
+        """Create a model whose final list is known to start with the elements in `order`."""
         self._order = order
 
     def takes(self, operation: Operation) -> bool:
         return operation.f != "read" or isinstance(operation.value, tuple | None)
 
     def informed_by(self, operations: Sequence[Operation]) -> Model:
-        """A list grows only at its end, so the longest read shows the order so far."""
-        reads = (one.value or () for one in operations if one.f == "read")
+        """Fix the order of appends from the longest read, since a list grows only at its end."""
+        reads = (op.value or () for op in operations if op.f == "read")
         return AppendList(max(reads, key=len, default=()))
 
     def step(self, state: Any, operation: Operation) -> Hashable | Impossible:
         if operation.f == "read":
             return state if state == (operation.value or ()) else IMPOSSIBLE
-        place = len(state)
-        if place < len(self._order) and self._order[place] != operation.value:
+        position = len(state)
+        if position < len(self._order) and self._order[position] != operation.value:
             return IMPOSSIBLE
         return (*state, operation.value)
 
@@ -118,7 +119,7 @@ class AppendList(Model):
 
 
 class Counter(Model):
-    """A read does not show single additions, so the promises are checked as bounds (`totals`)."""
+    """A grow-only counter. Reads hide individual increments, so `checkers.counter` uses bounds."""
 
     name = "counter"
     initial = 0
@@ -140,7 +141,7 @@ class Counter(Model):
         return Change(operation, None, ())
 
     def shown(self, read: Operation) -> tuple[Hashable, ...]:
-        """The sum, as the only element."""
+        """Return the sum as the only element."""
         return (read.value or 0,)
 
     def removable(self, operations: tuple[Operation, ...]) -> set[Hashable]:

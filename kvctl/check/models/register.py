@@ -1,4 +1,4 @@
-"""A register: one value, which each write replaces. A store with siblings may show several."""
+"""The register model: a single value that each write replaces. A read may return siblings."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from kvctl.check.history.operation import Operation, Outcome
 from kvctl.check.models.base import IMPOSSIBLE, Change, Impossible, Model
 
 # ------------------------------------------------------------------ value zones
-# Decides without a search whether a register is linearizable, if each value was written once.
 #
-# Then each read identifies its write. The zone of a value lies between the earliest end and the
-# latest beginning of its write and reads:
+# If each value was written once, linearizability can be decided without a search, because each read
+# identifies its write. The zone of a value lies between the earliest completion and the latest
+# invocation among its write and its reads:
 #
 #     ├ write a ┤           ├ read a ┤              ├ write b ┤
-#               a is current            if they all overlap, the end comes after the beginning:
-#               ╞═══════════╡           the zone is reversed
+#               a is current            if they all overlap, the completion follows the
+#               ╞═══════════╡           invocation, and the zone is reversed
 #
-# There is an order exactly if no read ends before its write begins, no two forward zones overlap,
-# and no reversed zone lies within a forward one. Source: Gibbons and Korach, "Testing Shared
-# Memories", 1997. It takes the time of sorting, however many operations are concurrent.
+# The history is linearizable if and only if no read completes before its write is invoked, no two
+# forward zones overlap, and no reversed zone lies within a forward zone. The test costs one sort,
+# regardless of concurrency. Source: Gibbons and Korach, "Testing Shared Memories", 1997.
 
 
 class _Zone:
-    """The zone of one value, as indices of the history."""
+    """The zone of one value, in history indexes."""
 
     def __init__(self, begins: int, ends: float) -> None:
         self.begins = begins
@@ -35,22 +35,22 @@ class _Zone:
 
 
 def zones_fit(operations: Sequence[Operation]) -> bool | None:
-    """Whether one copy could have given all answers; None if that needs a search.
+    """Return whether `operations` are linearizable, or None if only a search can decide.
 
-    The operations must not include refused ones, unanswered reads, and unknown writes that nobody
-    read.
+    The caller must remove rejected operations, unsuccessful reads, and indeterminate writes that no
+    read observed.
     """
     zones: dict[Hashable, _Zone] = {None: _Zone(-1, -1)}
     """None is the initial value of a register."""
     reads = []
-    for one in operations:
-        if one.f == "read":
-            reads.append(one)
+    for op in operations:
+        if op.f == "read":
+            reads.append(op)
             continue
-        if one.f != "write" or one.value in zones:
+        if op.f != "write" or op.value in zones:
             return None
-        ends = float("inf") if one.completed is None else one.completed
-        zones[one.value] = _Zone(one.invoked, ends)
+        completed = float("inf") if op.completed is None else op.completed
+        zones[op.value] = _Zone(op.invoked, completed)
     for read in reads:
         zone = None if read.siblings is not None else zones.get(read.value)
         if zone is None or read.completed is None or read.completed < zone.begins:
@@ -61,21 +61,21 @@ def zones_fit(operations: Sequence[Operation]) -> bool | None:
 
 
 def _fit(zones: Sequence[_Zone]) -> bool:
-    lasting = sorted(
+    forward = sorted(
         (zone.first_end, zone.last_begin) for zone in zones if zone.first_end < zone.last_begin
     )
-    if any(later_begin < end for (_, end), (later_begin, _) in pairwise(lasting)):
+    if any(later_begin < end for (_, end), (later_begin, _) in pairwise(forward)):
         return False
     for zone in zones:
         if zone.first_end > zone.last_begin:
-            before = bisect_left(lasting, (zone.last_begin, 0)) - 1
-            if before >= 0 and zone.first_end < lasting[before][1]:
+            before = bisect_left(forward, (zone.last_begin, 0)) - 1
+            if before >= 0 and zone.first_end < forward[before][1]:
                 return False
     return True
 
 
 class Register(Model):
-    """`read`, `write`, `delete`, and `cas` with the value [old, new]."""
+    """A register with `read`, `write`, `delete`, and `cas`, whose value is [old, new]."""
 
     name = "register"
     known = ("read", "write", "delete", "cas")
@@ -88,8 +88,8 @@ class Register(Model):
         value: Hashable = operation.value
         match operation.f:
             case "read":
-                is_there = operation.siblings is None and state == value
-                return state if is_there else IMPOSSIBLE
+                is_current = operation.siblings is None and state == value
+                return state if is_current else IMPOSSIBLE
             case "write":
                 return value
             case "delete":
@@ -105,21 +105,21 @@ class Register(Model):
     def change(self, operation: Operation) -> Change:
         if operation.f == "delete":
             return Change(operation, None, operation.saw)
-        name = operation.value[1] if operation.f == "cas" else operation.value
-        return Change(operation, name, operation.saw)
+        element = operation.value[1] if operation.f == "cas" else operation.value
+        return Change(operation, element, operation.saw)
 
     def is_answered(self, operation: Operation) -> bool:
-        """A successful swap shows the old value."""
+        """Include a successful compare-and-set, which reveals the old value."""
         return operation.f in ("read", "cas") and operation.outcome is Outcome.OK
 
     def shown(self, read: Operation) -> tuple[Hashable, ...]:
-        """The values; None for a delete or a missing key."""
+        """Return the values of `read`, with None for a tombstone or a missing key."""
         return read.siblings if read.siblings is not None else (read.value,)
 
     def without(self, operation: Operation, names: Set[Hashable]) -> Operation | None:
-        concerns = self.shown(operation) if operation.f == "read" else (operation.value,)
-        return None if any(one in names for one in concerns) else operation
+        involved = self.shown(operation) if operation.f == "read" else (operation.value,)
+        return None if any(element in names for element in involved) else operation
 
     def removable(self, operations: tuple[Operation, ...]) -> set[Hashable]:
-        swapped = {value for one in operations if one.f == "cas" for value in one.value}
-        return {one.value for one in operations if one.f in ("write", "delete")} - swapped
+        swapped = {value for op in operations if op.f == "cas" for value in op.value}
+        return {op.value for op in operations if op.f in ("write", "delete")} - swapped
