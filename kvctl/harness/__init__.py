@@ -1,13 +1,13 @@
-"""Runs a check: clients work, faults are injected, and everything is recorded.
+"""The test harness, which runs clients against a store, injects faults and records a history.
 
-Read in this order:
+Read the modules in this order:
 
-* `plan`: `Plan`: all settings of a run, with its seed; kept with the history, to run it again.
-* `workloads`: what clients do.
-* `fault_schedule`: the faults and their times, drawn from the seed; `nemesis`: injects them.
-* `trial`: a whole run, from the first operation to the last read. Each is recorded when it begins
-  and when it ends.
-* `directory`: the files of a run.
-* `checked_run`: a target, a trial, a verdict: what `kvctl check` calls. It counts violations while
-  the run goes on. `from_python`: the same for `Cluster.check` and the pytest fixture.
+* `options`: `Plan`, the settings and seed of a run. It is saved with the history for replay.
+* `workloads`: the operations that clients perform.
+* `nemesis`: injects the faults that `kvctl.stores.fault_schedule` generates from the seed.
+* `phases`: `Trial`, which runs the workload, waits for convergence and makes the final reads.
+* `artifacts`: the files that a run writes. `report` renders the HTML report.
+* `runner`: `run_check`, the entry point of `kvctl check`. It opens the target, runs a trial while
+  counting violations, and returns the verdict.
+* `api`: the entry point of `Cluster.check` and the pytest fixture.
 """

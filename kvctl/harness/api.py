@@ -1,4 +1,4 @@
-"""A check that a program asks for in the words of the command: `Cluster.check`, `kvctl_check`."""
+"""The implementation of `Cluster.check` and `kvctl_check`, which take CLI-style arguments."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ def verdict_on(
     out: Path | None,
     **options: Any,
 ) -> Verdict:
-    """Check this cluster, or a new one. `out` gets all files; `options` are fields of `Plan`."""
+    """Run a check on `cluster`, or on a temporary cluster if it is None.
+
+    The run's files are written to `out`, if given. `options` are additional fields of `Plan`.
+    """
     plan = Plan(
         workload=workload,
         seconds=parse_duration(time, option="time"),

@@ -1,11 +1,11 @@
-"""The files of a run, in one directory that can be moved or sent.
+"""The files of a run, in a self-contained directory that can be moved or shared.
 
-plan.json       the settings, with the seed; `kvctl check --replay DIR` runs it again
-history.jsonl   every operation and fault; `kvctl check --analyse DIR` judges it again
-history.edn     the same for Jepsen's tools, if requested
-independent/    and that of each key by itself, in KEY/history.edn
-verdict.json    what `-o json` prints
-report.html     the verdict, with plots, if `kvctl[report]` is installed
+plan.json       the settings and seed; `kvctl check --replay DIR` repeats the run
+history.jsonl   every operation and fault; `kvctl check --analyse DIR` checks it again
+history.edn     the history for Jepsen's tools, if requested
+independent/    the history of each key, in KEY/history.edn
+verdict.json    the output of `-o json`
+report.html     the verdict with plots, if `kvctl[report]` is installed
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from kvctl.stores.url import without_password
 from kvctl_node.errors import ConfigError
 
 NAME_BYTES_MAX = 200
-"""Of a folder that is named for a key."""
+"""The maximum length of a directory name that is derived from a key."""
 
 
 class _Promise(msgspec.Struct):
@@ -37,15 +37,15 @@ class _Promise(msgspec.Struct):
 
 
 class _Judged(msgspec.Struct):
-    """The fields of `verdict.json` that are read."""
+    """The fields of `verdict.json` that are read back."""
 
     guarantees: list[_Promise]
 
 
 class RunDirectory:
-    """The paths and contents of the files.
+    """The directory that holds the files of one run.
 
-    Files that cannot be written raise `OutputError`, and bad ones `ConfigError`.
+    Methods raise `OutputError` if a file cannot be written, and `ConfigError` if one is invalid.
     """
 
     def __init__(self, path: Path) -> None:
@@ -55,7 +55,7 @@ class RunDirectory:
         self._plan_path = path / "plan.json"
 
     def make(self, plan: Plan | None) -> None:
-        """Create it for a run, or only for a verdict. Raises `ConfigError` if it has a history."""
+        """Create the directory and save any `plan`. Raise `ConfigError` if a history exists."""
         if self.history_path.exists():
             raise ConfigError(
                 f"{self.path} already contains the history of another run",
@@ -63,11 +63,11 @@ class RunDirectory:
             )
         _make_folder(self.path)
         if plan is not None:
-            shown = msgspec.structs.replace(plan, target=without_password(plan.target))
-            _write(self._plan_path, msgspec.json.format(msgspec.json.encode(shown)))
+            redacted = msgspec.structs.replace(plan, target=without_password(plan.target))
+            _write(self._plan_path, msgspec.json.format(msgspec.json.encode(redacted)))
 
     def plan(self) -> Plan:
-        """The plan of its run. Raises `ConfigError` if the file is missing or damaged."""
+        """Return the saved plan. Raise `ConfigError` if the file is missing or corrupt."""
         hint = ""
         if self.history_path.exists():
             path = quote(str(self.history_path))
@@ -75,18 +75,18 @@ class RunDirectory:
         try:
             return msgspec.json.decode(self._plan_path.read_bytes(), type=Plan)
         except OSError as error:
-            why = f"cannot read {self._plan_path}: {error.strerror}"
-            raise ConfigError(why, hint=hint) from error
+            message = f"cannot read {self._plan_path}: {error.strerror}"
+            raise ConfigError(message, hint=hint) from error
         except msgspec.DecodeError as error:
-            why = f"{self._plan_path} is corrupt or was written by another version of kvctl"
-            raise ConfigError(why, hint=hint) from error
+            message = f"{self._plan_path} is corrupt or was written by another version of kvctl"
+            raise ConfigError(message, hint=hint) from error
 
     def keep_history(self, history: History) -> None:
-        """Write `history.jsonl`, unless a recorder has done that."""
+        """Write `history.jsonl`. This is needed only if no recorder wrote it during the run."""
         _write(self.history_path, history.to_json_lines())
 
     def promised(self) -> list[str]:
-        """The guarantees that decided its verdict; [] if it has none."""
+        """Return the guarantees that the saved verdict required, or [] if there is no verdict."""
         try:
             content = (self.path / "verdict.json").read_bytes()
             document = msgspec.json.decode(content, type=_Judged)
@@ -97,12 +97,12 @@ class RunDirectory:
                 f"cannot read the verdict in {self.path}: {error}",
                 hint="list the required guarantees with --demand",
             ) from error
-        return [one.name for one in document.guarantees if one.promised]
+        return [guarantee.name for guarantee in document.guarantees if guarantee.promised]
 
     def keep_verdict(
         self, history: History, verdict: Verdict, *, title: str, commands: Sequence[str]
     ) -> bool:
-        """Write it, and its report; False if that needs `kvctl[report]`, which is not installed."""
+        """Write the verdict and the HTML report. Return False if `kvctl[report]` is missing."""
         document = msgspec.json.format(msgspec.json.encode(verdict.to_json()))
         _write(self.path / "verdict.json", document)
         if not all(find_spec(name) for name in ("jinja2", "matplotlib")):
@@ -114,12 +114,12 @@ class RunDirectory:
         return True
 
     def keep_edn(self, history: History) -> None:
-        """Write it whole, for Elle, and by key: all other checkers of Jepsen know one key only."""
+        """Write the full history for Elle, and one per key for Jepsen's single-key checkers."""
         self._write_edn(self.path, history.lines)
         for number, (key, lines) in enumerate(independent(history.lines).items()):
             name = quote_path(key, safe="").replace("..", "%2E%2E")
-            place = name if 0 < len(name) <= NAME_BYTES_MAX else f"key{number}"
-            self._write_edn(self.path / "independent" / place, lines)
+            folder_name = name if 0 < len(name) <= NAME_BYTES_MAX else f"key{number}"
+            self._write_edn(self.path / "independent" / folder_name, lines)
 
     def _write_edn(self, folder: Path, lines: Iterable[HistoryLine]) -> None:
         text = "".join(f"{line}\n" for line in lines_to_edn(lines))

@@ -1,4 +1,4 @@
-"""Carries out a schedule of faults, and records the beginning, end and hits of each."""
+"""The nemesis, which injects scheduled faults and records the start, end and hits of each."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from kvctl_node.errors import StoreError
 
 
 class _Active(NamedTuple):
-    """A fault that has begun."""
+    """A fault that has been injected and not yet healed."""
 
     ends_s: float
     fault: PlannedFault
@@ -25,7 +25,7 @@ class _Active(NamedTuple):
 
 
 class Nemesis:
-    """Injects faults. When it has stopped, no fault is left."""
+    """A fault injector. It heals every fault before it stops."""
 
     def __init__(
         self,
@@ -35,38 +35,38 @@ class Nemesis:
         stop: threading.Event,
     ) -> None:
         self.hits = 0
-        """The hits of all faults that are over."""
+        """The number of messages and processes affected by the faults that have ended."""
         self._target = target
         self._schedule = schedule
         self._recorder = recorder
         self._stop = stop
         self._active: list[_Active] = []
-        """The one that ends first stands first."""
+        """The active faults, sorted by end time."""
         self._begun: set[FaultKind] = set()
 
     @property
     def active(self) -> list[str]:
-        """The current faults, as text for people."""
-        return [f"{one.fault.kind} {one.fault}" for one in list(self._active)]
+        """A description of each active fault."""
+        return [f"{active.fault.kind} {active.fault}" for active in list(self._active)]
 
     def work(self) -> None:
-        """Carry out the schedule, until it is over or this is stopped.
+        """Inject the scheduled faults until the schedule ends or the stop event is set.
 
-        When its time is over, only kinds of faults that had no turn yet still begin.
+        If the schedule overruns, it continues only until every kind of fault has been injected.
         """
         began_s = time.monotonic()
         kinds = {fault.kind for fault in self._schedule}
-        over_s = began_s + max((fault.ends_s for fault in self._schedule), default=0.0)
+        deadline_s = began_s + max((fault.ends_s for fault in self._schedule), default=0.0)
         for fault in self._schedule:
             begins_s = began_s + fault.begins_s
             self._end_until(begins_s)
             now_s = time.monotonic()
-            if now_s > over_s and self._begun >= kinds:
+            if now_s > deadline_s and self._begun >= kinds:
                 break
             if self._stop.wait(max(0.0, begins_s - now_s)):
                 break
-            # On a busy machine a fault begins late. All later ones are then delayed as well;
-            # otherwise faults would overlap more and more until nothing works.
+            # On a busy host, a fault can start late. Delay all later faults by the same amount;
+            # otherwise, they would overlap more and more until the store is unusable.
             began_s += max(0.0, now_s - begins_s)
             self._begin(fault)
         self._end_until(float("inf"))
@@ -75,7 +75,7 @@ class Nemesis:
         self._note_missing_kinds()
 
     def _end_until(self, moment_s: float) -> None:
-        """End the faults whose time is over before a moment, each when it is due."""
+        """Heal each fault that is due by `deadline_s`, waiting for its end time."""
         while self._active and (ends_s := self._active[0].ends_s) <= moment_s:
             if self._stop.wait(max(0.0, ends_s - time.monotonic())):
                 return
@@ -83,14 +83,14 @@ class Nemesis:
 
     def _begin(self, fault: PlannedFault) -> None:
         self._note(fault, "begin")
-        course = self._target.course_of(fault)
+        lifecycle = self._target.course_of(fault)
         try:
-            next(course)
+            next(lifecycle)
         except StoreError as error:
             self._note(fault, "end", hits=0, error=error.message)
             return
         ends_s = time.monotonic() + fault.ends_s - fault.begins_s
-        insort(self._active, _Active(ends_s, fault, course), key=attrgetter("ends_s"))
+        insort(self._active, _Active(ends_s, fault, lifecycle), key=attrgetter("ends_s"))
 
     def _end_first(self) -> None:
         hits = next(self._active[0].course)
@@ -99,7 +99,7 @@ class Nemesis:
         self._note(fault, "end", hits=hits)
 
     def _note_missing_kinds(self) -> None:
-        """Record kinds that never began as faults without hits, so that the run is not valid."""
+        """Record each kind that was never injected with zero hits, so the run cannot be valid."""
         for fault in self._schedule:
             if fault.kind not in self._begun:
                 self._note(fault, "begin")

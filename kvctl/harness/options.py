@@ -1,7 +1,6 @@
-"""The settings of a run. The same plan gives the same operations and the same faults.
+"""The settings of a run. The same plan generates the same operations and the same faults.
 
-The timing of nodes and clients still differs from run to run. So a violation may appear again only
-after several runs.
+The timing of nodes and clients still varies, so reproducing a violation may take several runs.
 """
 
 from __future__ import annotations
@@ -17,36 +16,42 @@ USUAL_NODES = 5
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """`plan.json`."""
+    """The settings of a run, as saved in `plan.json`.
+
+    The field names are public, because `Cluster.check` and `kvctl_check` pass options by name.
+    """
 
     workload: str
     seed: int
     seconds: float = 60.0
-    """How long clients work and faults happen; settling and the final reads come after."""
+    """The duration of the workload and faults, excluding convergence and the final reads."""
     clients: int = 8
     rate_hz: float = 0.0
-    """Operations per second, all clients together; 0: no limit."""
+    """The total operations per second across all clients, or 0 for no limit."""
     keys: int = 8
-    """Keys in use at the same time."""
+    """The number of keys in use at a time."""
     own_keys: bool = False
-    """Whether each client has a key of its own, which no other uses."""
+    """Whether each client uses a private key."""
     faults: tuple[FaultKind, ...] = ()
     nodes: int = USUAL_NODES
     r: int | None = None
     w: int | None = None
     mode: str | None = None
-    """The quorum of a new cluster; None: the default of `kvctl up`. R and W also of Cassandra."""
+    """The quorum mode of a new cluster.
+
+    `r`, `w` and `mode` default to the settings of `kvctl up`. `r` and `w` also apply to Cassandra.
+    """
     level: str | None = None
-    """What Cassandra is asked for in place of R and W: local, quorum or each."""
+    """The Cassandra consistency level to use instead of R and W: local, quorum or each."""
     target: str = ""
-    """The URL of another store; "" for a cluster of kvctl. Never written down with its password."""
+    """The URL of an external store, or "" for a kvctl cluster. Its password is never saved."""
     demand: tuple[str, ...] = ()
-    """Guarantees that decide the verdict; () for those that the target promises."""
+    """The guarantees that determine the verdict, or () for those that the target offers."""
     settle_s: float = 60.0
-    """How long replicas may take to agree after the last fault."""
+    """The time that replicas may take to converge after the last fault."""
 
     def __str__(self) -> str:
-        """The workload, the seed and the faults, for people."""
+        """Return a summary of the workload, the seed and the faults."""
         return (
             f"{self.workload} workload, seed {self.seed}, "
             f"faults: {', '.join(self.faults) or 'none'}"
@@ -54,7 +59,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     @property
     def command(self) -> str:
-        """The command line that runs it again."""
+        """The command line that repeats this run."""
         options = {
             "--faults": ",".join(self.faults) or "none",
             "--time": f"{self.seconds:g}s",
@@ -70,5 +75,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             "--demand": ",".join(self.demand) or None,
             "--seed": self.seed,
         }
-        given = (f"{name} {value}".strip() for name, value in options.items() if value is not None)
-        return " ".join(("kvctl check", self.workload, *given))
+        arguments = (
+            f"{name} {value}".strip() for name, value in options.items() if value is not None
+        )
+        return " ".join(("kvctl check", self.workload, *arguments))

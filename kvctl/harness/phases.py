@@ -1,12 +1,13 @@
-"""One run: clients and faults, then settling, then the final reads.
+"""The phases of a run: the workload with faults, convergence, and the final reads.
 
-    clients   ├ work ─────────────────────────────┤
+    clients   ├ workload ─────────────────────────┤
     nemesis   ├ … fault … fault … ────────────────┤ all healed
-    target                                          ├ settles ┤
-    final reads, of every key from every server                ├──┤
+    target                                          ├ converges ┤
+    final reads of every key from every node                     ├──┤
 
-A write that the final reads miss is lost. If they differ, the replicas differ. A target whose
-reads repair its replicas compares them before the final reads instead.
+A write that the final reads miss is lost, and final reads that disagree reveal divergent replicas.
+If reads trigger read repair on the target, its replicas are compared before the final reads
+instead.
 """
 
 from __future__ import annotations
@@ -37,34 +38,34 @@ from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreErro
 
 LOOK_EVERY_S = 0.25
 OPERATIONS_PER_KEY = 200
-"""Then clients change to new keys, so that lists stay short and the linearizability search fast."""
+"""The operations per key before clients move to new keys, which keeps lists and searches short."""
 REST_S = 0.05
-"""Pause after a failed operation, so that quick refusals do not fill the history."""
+"""The pause after a failed operation, so that fast rejections do not flood the history."""
 DELETE_ATTEMPTS = 3
 
 
 class Moment(NamedTuple):
-    """The progress of a run."""
+    """A snapshot of a run's progress."""
 
     phase: str
     left_s: float
     operations: int
     faults: Sequence[str]
-    """The current faults."""
+    """A description of each active fault."""
     hits: int
 
 
 class Trial:
-    """Runs a plan on a target, and records it."""
+    """One execution of a plan against a target, recorded as a history."""
 
     def __init__(self, plan: Plan, target: Target, recorder: Recorder) -> None:
-        """Raises `InvalidRequestError` if the target cannot do what the plan asks for."""
+        """Raise `InvalidRequestError` if the target does not support the workload or a fault."""
         self._workload = _workload_for(plan, target)
         self._plan = plan
         self._target = target
         self._recorder = recorder
         self._stop = threading.Event()
-        # New keys for each run: the same plan may be run twice on one cluster.
+        # Use fresh keys, because the same plan may run twice on one cluster.
         self._prefix = f"check-{secrets.token_hex(3)}-"
         schedule = draw_schedule(plan.seed, plan.faults, target.nodes, plan.seconds)
         self._nemesis = Nemesis(target, schedule, recorder, self._stop)
@@ -72,21 +73,24 @@ class Trial:
     def run(
         self, on_look: Callable[[Moment], None], is_load_over: Callable[[], bool] = lambda: False
     ) -> None:
-        """Run it to its end. `on_look` is called a few times per second.
+        """Run all phases, calling `on_progress` a few times per second.
 
-        `is_load_over` is called as often: it can end the load early; settling and reads follow.
+        `should_stop_load` is polled at the same rate. If it returns True, the workload ends early,
+        and convergence and the final reads follow as usual.
         """
         with ThreadPoolExecutor(self._plan.clients + 1) as threads:
             try:
-                work = [threads.submit(self._nemesis.work)]
-                work += [threads.submit(self._work, place) for place in range(self._plan.clients)]
-                for one in work:
-                    one.add_done_callback(self._stop_after_failure)
-                self._wait(on_look, is_load_over, work[0])
+                futures = [threads.submit(self._nemesis.work)]
+                futures += [
+                    threads.submit(self._work, number) for number in range(self._plan.clients)
+                ]
+                for future in futures:
+                    future.add_done_callback(self._stop_after_failure)
+                self._wait(on_look, is_load_over, futures[0])
             finally:
                 self._stop.set()
-        for one in work:
-            one.result()  # raises what ended it early
+        for future in futures:
+            future.result()  # Propagate a thread's exception.
         on_look(self._moment("converging", self._plan.settle_s))
         if self._settle():
             on_look(self._moment("final reads", 0.0))
@@ -113,31 +117,35 @@ class Trial:
 
     def _keys(self) -> list[str]:
         """Return every key that a client has used."""
-        return list(dict.fromkeys(one.key for one in self._recorder.lines if one.key is not None))
+        return list(
+            dict.fromkeys(line.key for line in self._recorder.lines if line.key is not None)
+        )
 
     def _work(self, place: int) -> None:
-        """What one client does until it is stopped. `place`: its number, from 0."""
+        """Run one client, numbered from 0, until the stop event is set."""
         plan = self._plan
         rng = random.Random(f"client {place} {plan.seed}")
         session = Session(place)
         keys = plan.clients if plan.own_keys else plan.keys
-        every_s = plan.clients / plan.rate_hz if plan.rate_hz else 0.0
-        due_s = time.monotonic() + every_s * rng.random()
+        interval_s = plan.clients / plan.rate_hz if plan.rate_hz else 0.0
+        due_s = time.monotonic() + interval_s * rng.random()
         with closing(self._target.open_store()) as store:
-            for done in count():
-                if every_s:
+            for iteration in count():
+                if interval_s:
                     self._stop.wait(max(0.0, due_s - time.monotonic()))
-                    due_s = max(due_s + every_s, time.monotonic() - every_s)
+                    due_s = max(due_s + interval_s, time.monotonic() - interval_s)
                 if self._stop.is_set():
                     return
                 number = place if plan.own_keys else rng.randrange(keys)
-                key = f"{self._prefix}{number}.{done * plan.clients // (keys * OPERATIONS_PER_KEY)}"
-                end = self._do(store, session, key, self._workload.choose(rng, session, key))
-                if end is LineType.INFO:
-                    # What is unknown may still be done, so the client goes on as another process.
-                    # The remainder of a number is its client; the last one does the final reads.
+                rotation = iteration * plan.clients // (keys * OPERATIONS_PER_KEY)
+                key = f"{self._prefix}{number}.{rotation}"
+                outcome = self._do(store, session, key, self._workload.choose(rng, session, key))
+                if outcome is LineType.INFO:
+                    # An indeterminate operation may still take effect, so the client continues as a
+                    # new process. A process number modulo `clients + 1` identifies its client, and
+                    # the highest remainder is reserved for the final reads.
                     session = Session(session.process + plan.clients + 1)
-                if end is not LineType.OK:
+                if outcome is not LineType.OK:
                     self._stop.wait(REST_S)
 
     def _do(
@@ -150,19 +158,19 @@ class Trial:
         node: str | None = None,
         final: bool = False,
     ) -> LineType:
-        """Do one operation, and record its beginning and its end; how it ended."""
-        note, value = partial(self._recorder.note, session.process), step.value
+        """Execute one operation, record its invocation and completion, and return the outcome."""
+        record, value = partial(self._recorder.note, session.process), step.value
         fields: dict[str, Any] = {"saw": step.saw, "node": node}
-        note(LineType.INVOKE, step.f, key, value, final=final, **fields)
-        end = LineType.OK
+        record(LineType.INVOKE, step.f, key, value, final=final, **fields)
+        outcome = LineType.OK
         try:
             fields |= self._workload.carry_out(store, session, key, step, node=node)
             fields |= {"node": node or store.asked, "replicas": store.answered}
         except StoreError as error:
-            end = LineType.INFO if isinstance(error, IndeterminateError) else LineType.FAIL
+            outcome = LineType.INFO if isinstance(error, IndeterminateError) else LineType.FAIL
             fields["error"] = error.message
-        note(end, step.f, key, fields.pop("value", value), **fields)
-        return end
+        record(outcome, step.f, key, fields.pop("value", value), **fields)
+        return outcome
 
     def _stop_after_failure(self, done: Future[None]) -> None:
         if done.exception() is not None:
@@ -174,14 +182,14 @@ class Trial:
         is_load_over: Callable[[], bool],
         nemesis: Future[None],
     ) -> None:
-        """Until the time is over; on a busy machine, until every kind of fault had its turn."""
-        ends_s = time.monotonic() + self._plan.seconds
+        """Wait until the time is up and the nemesis has finished, which is later on a busy host."""
+        deadline_s = time.monotonic() + self._plan.seconds
         while not is_load_over():
-            left_s = max(0.0, ends_s - time.monotonic())
-            if not left_s and nemesis.done():
+            remaining_s = max(0.0, deadline_s - time.monotonic())
+            if not remaining_s and nemesis.done():
                 return
-            on_look(self._moment("running", left_s))
-            if self._stop.wait(min(left_s or LOOK_EVERY_S, LOOK_EVERY_S)):
+            on_look(self._moment("running", remaining_s))
+            if self._stop.wait(min(remaining_s or LOOK_EVERY_S, LOOK_EVERY_S)):
                 return
 
     def _moment(self, phase: str, left_s: float) -> Moment:
@@ -220,7 +228,7 @@ class Trial:
         return f"the replicas of {keys[0]}{others} differ"
 
     def _read_all(self) -> None:
-        """Read every key that was used, from every server."""
+        """Read every used key from each of the target's `readers`."""
         reader, read = Session(self._plan.clients), Step("read")
         with closing(self._target.open_store()) as store:
             for key, node in product(self._keys(), self._target.readers):
@@ -233,10 +241,11 @@ def _workload_for(plan: Plan, target: Target) -> Workload:
         raise InvalidRequestError(
             f"the {workload.name} workload requires a store that keeps siblings"
         )
-    impossible = [kind for kind in plan.faults if kind not in target.fault_kinds]
-    if impossible:
-        possible = ", ".join(sorted(target.fault_kinds)) or "none"
+    unsupported = [kind for kind in plan.faults if kind not in target.fault_kinds]
+    if unsupported:
+        supported = ", ".join(sorted(target.fault_kinds)) or "none"
         raise InvalidRequestError(
-            f"this target does not support {impossible[0]} faults", hint=f"choose from: {possible}"
+            f"this target does not support {unsupported[0]} faults",
+            hint=f"choose from: {supported}",
         )
     return workload

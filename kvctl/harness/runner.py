@@ -1,4 +1,4 @@
-"""A whole check: a target, a trial, a verdict, and its files."""
+"""The top level of a check: open the target, run a trial and compute the verdict."""
 
 from __future__ import annotations
 
@@ -29,12 +29,11 @@ from kvctl.stores.target import Asked, Target
 log = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT_S = 2.5
-"""Short, so that a client does not wait long for a paused server, and longer than most servers
-themselves wait for others."""
+"""A timeout that gets past a paused server quickly but exceeds most servers' internal timeouts."""
 START_S = 120.0
-"""Time limit for starting a cluster; the machine may be busy with other tests."""
+"""The time limit for starting a cluster, generous because other tests may load the host."""
 OnMoment = Callable[[Moment, Callable[[], int]], None]
-"""Called with the progress of a run, and with a function that counts the violations so far."""
+"""A callback that receives a run's progress and a function that counts the violations so far."""
 
 
 class CheckedRun(NamedTuple):
@@ -44,12 +43,12 @@ class CheckedRun(NamedTuple):
     history: History
     verdict: Verdict
     directory: RunDirectory | None
-    """The directory of its files; None if the verdict is valid and no files were requested."""
+    """The directory for the run's files, or None if the run is valid and none were requested."""
     is_recorded: bool
-    """Whether the directory already has the whole history."""
+    """Whether the directory already contains the complete history."""
 
     def keep_history(self) -> None:
-        """Write the history, unless that was done during the run. Raises `OutputError`."""
+        """Write the history unless the recorder already has. Raise `OutputError` on failure."""
         if self.directory is not None and not self.is_recorded:
             if not self.directory.path.exists():
                 self.directory.make(self.plan)
@@ -62,36 +61,38 @@ def run_check(
     cluster: str | None = None,
     home: Path | None = None,
     out: Path | None = None,
-    on_moment: OnMoment = lambda moment, violations: None,
+    on_moment: OnMoment = lambda progress, violations: None,
     is_load_over: Callable[[], bool] = lambda: False,
     on_warning: Callable[[str], None] = log.warning,
 ) -> CheckedRun:
-    """Test a running cluster, the target of the plan's URL, or a new cluster.
+    """Run `plan` against the named cluster, the plan's target URL, or a temporary cluster.
 
-    `cluster`: its name; `home`: the home of kvctl, by default as for `kvctl.connect`;
-    `is_load_over`: can end the load early, see `Trial.run`; `on_warning`: receives a message if
-    the run's keys cannot be deleted from an existing cluster or store afterward.
+    `home` is the kvctl home directory and has the same default as in `kvctl.connect`.
+    `should_stop_load` can end the workload early (see `Trial.run`). `on_warning` receives a message
+    if the run's keys cannot be deleted from an existing cluster or store afterward.
 
-    The files go to `out`. Without it they are kept only if the verdict is not valid, in `checks` in
-    kvctl's home. The caller writes the files that were not written during the run, so that a full
-    disk does not prevent a verdict. Raises `UndecidedError` if the new cluster does not start,
-    `InvalidRequestError`, `OutputError`, and the errors of the target.
+    The files go to `out`. Without `out`, a directory under `checks` in the kvctl home is chosen
+    only if the verdict is not valid. The caller writes any files that were not written during the
+    run, so that a full disk cannot prevent a verdict.
+
+    Raise `UndecidedError` if the temporary cluster fails to start, `InvalidRequestError` if the
+    plan is invalid, and `OutputError` if `out` is not writable. Errors from the target propagate.
     """
     model = workload_named(plan.workload).model
-    demanded = frozenset(guarantee_named(name) for name in plan.demand)
+    required = frozenset(guarantee_named(name) for name in plan.demand)
     directory = None if out is None else RunDirectory(out)
     if directory is not None:
         directory.make(plan)
     with _opened(plan, cluster, home) as target:
         with closing(_recorder(directory)) as recorder:
-            watch = Watch(recorder, model, demanded or target.promised)
+            monitor = Watch(recorder, model, required or target.promised)
             trial = Trial(plan, target, recorder)
             try:
-                trial.run(lambda moment: on_moment(moment, watch.look), is_load_over)
+                trial.run(lambda progress: on_moment(progress, monitor.look), is_load_over)
             finally:
                 if cluster is not None or plan.target:
                     trial.delete_keys(on_warning)
-        promised = demanded or target.promised  # the run may have shown one to be untestable
+        promised = required or target.promised  # The run may have found a guarantee untestable.
     history = History(recorder.lines)
     verdict = check(history, model, promised=promised)
     is_recorded = directory is not None and recorder.failure is None
@@ -108,22 +109,24 @@ def _opened(plan: Plan, cluster: str | None, home: Path | None) -> Iterator[Targ
         yield running
         return
     if plan.target:
-        asked = Asked(plan.r, plan.w, plan.level, timeout_s=REQUEST_TIMEOUT_S)
-        with closing(target_at(plan.target, asked)) as target:
+        options = Asked(plan.r, plan.w, plan.level, timeout_s=REQUEST_TIMEOUT_S)
+        with closing(target_at(plan.target, options)) as target:
             target.define()
             yield target
         return
-    own = ClusterManager(nodes=plan.nodes, r=plan.r, w=plan.w, mode=plan.mode, timeout_s=START_S)
+    temporary = ClusterManager(
+        nodes=plan.nodes, r=plan.r, w=plan.w, mode=plan.mode, timeout_s=START_S
+    )
     try:
-        own.start_all()
+        temporary.start_all()
     except (NodeStartError, WaitTimeoutError) as error:
         raise UndecidedError(
             f"the cluster failed to start, so nothing was checked: {error.message}", hint=error.hint
         ) from error
     try:
-        yield KvctlCluster(own)
+        yield KvctlCluster(temporary)
     finally:
-        own.remove()
+        temporary.remove()
 
 
 def _recorder(directory: RunDirectory | None) -> Recorder:
@@ -136,7 +139,7 @@ def _recorder(directory: RunDirectory | None) -> Recorder:
 
 
 def _new_directory(plan: Plan) -> RunDirectory:
-    """A directory for a run that is not valid: its files are kept without a request."""
+    """Choose an unused directory for the files of a run whose verdict is not valid."""
     checks = home_directory() / "checks"
     names = (f"{plan.workload}-{plan.seed}-{number}" for number in count(1))
     return RunDirectory(next(checks / name for name in names if not (checks / name).exists()))
@@ -151,14 +154,14 @@ AT_ANY_TIME = frozenset(
         Guarantee.SIBLINGS,
     }
 )
-"""Guarantees that need neither the final reads nor a long search."""
+"""The guarantees that can be checked mid-run, without final reads or a long search."""
 
 
 class Watch:
-    """Counts the violations of promised guarantees during a run.
+    """A running count of the violations of required guarantees.
 
-    It checks only guarantees that can be judged at any moment, and only keys that were used since
-    the last check. Clients keep changing to new keys, so a check does not get slower during a run.
+    The monitor checks only `LIVE_GUARANTEES`, and only the keys used since the previous poll.
+    Clients keep moving to new keys, so polling does not get slower during a run.
     """
 
     def __init__(self, recorder: Recorder, model: str, promised: Collection[Guarantee]) -> None:
@@ -170,13 +173,13 @@ class Watch:
         self._violations: dict[str | None, int] = {}
 
     def look(self) -> int:
-        """The number of violations so far."""
-        fresh = self._recorder.lines[self._seen :]
-        self._seen += len(fresh)
-        for line in fresh:
+        """Check the newly recorded lines, and return the number of violations so far."""
+        new_lines = self._recorder.lines[self._seen :]
+        self._seen += len(new_lines)
+        for line in new_lines:
             if line.key is not None:
                 self._by_key.setdefault(line.key, []).append(line)
-        for key in {line.key for line in fresh} - {None}:
+        for key in {line.key for line in new_lines} - {None}:
             verdict = check(
                 History(self._by_key[key]), self._model, promised=self._promised, states_max=0
             )

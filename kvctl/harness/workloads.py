@@ -1,6 +1,6 @@
-"""What clients do, operation by operation.
+"""The workloads, which generate and execute the operations of clients.
 
-A workload chooses the next step at random, and carries it out on a `Store`. It writes each value
+A workload chooses the next step at random and executes it on a `Store`. It writes each value only
 once, so that a value identifies its write.
 """
 
@@ -23,43 +23,43 @@ class Step(NamedTuple):
     f: str
     value: Any = None
     over: Reading | None = None
-    """What a write supersedes; see `Store`."""
+    """The earlier read whose result this write supersedes; see `kvctl.stores.base`."""
 
     @property
     def saw(self) -> tuple[str | None, ...] | None:
-        """The values that it supersedes, as its client had read them; None: whatever is there."""
+        """The values that this step supersedes, or None if it replaces the current value."""
         if self.over is None:
             return None
         return () if self.over is UNSEEN else _texts(self.over) or (None,)
 
 
 class Session:
-    """The state of one process. It ends with the first operation with an unknown outcome."""
+    """The state of one client process, which ends at its first indeterminate operation."""
 
     def __init__(self, process: int) -> None:
         self.process = process
         self.memory: dict[str, Any] = {}
-        """Data of the workload, by key."""
+        """Workload-specific state for each key."""
         self._written = 0
 
     def new_value(self) -> str:
-        """A new value: `3.17`, the 17th of process 3."""
+        """Return a unique value, such as `3.17` for the 17th value of process 3."""
         self._written += 1
         return f"{self.process}.{self._written}"
 
 
 class Workload(ABC):
-    """One kind of work. It has no state, because all clients share it."""
+    """A mix of operations on one data type. It is stateless because all clients share it."""
 
     name: str
     model: str
-    """The name in `kvctl.check.models.MODELS` by which its history is judged."""
+    """The name of the model in `kvctl.check.models.MODELS` that checks the history."""
     needs_siblings = False
-    """Whether it needs a store that keeps concurrent writes."""
+    """Whether the store must keep concurrent writes as siblings."""
     about: str
-    """A clause for help texts."""
+    """A short description for help text."""
     mix: Mapping[str, float]
-    """The share of each operation."""
+    """The relative frequency of each operation."""
 
     def choose(self, rng: random.Random, session: Session, key: str) -> Step:
         """Choose the next operation on a key."""
@@ -70,24 +70,25 @@ class Workload(ABC):
     def carry_out(
         self, store: Store, session: Session, key: str, step: Step, *, node: str | None = None
     ) -> dict[str, Any]:
-        """Do it; the fields of `HistoryLine` that its end adds. Raises `StoreError`.
+        """Execute `step`, and return the `HistoryLine` fields to add to its completion.
 
-        `node`: for a read, from that server alone.
+        A read with `node` goes only to that node. Raise `StoreError` if the operation fails.
         """
 
 
-# ------------------------------------------------------------------ values with many elements
-# A change reads the whole value, changes it, and writes it back in place of exactly what was read.
-# Two clients that do this at the same time create two siblings, and the next client merges them. A
-# store without siblings refuses the second write, and its client starts again.
+# ------------------------------------------------------------------ collections
+#
+# Each change is a read-modify-write that supersedes exactly the version that was read. Two
+# concurrent changes create siblings, which the next client merges. A store without siblings rejects
+# the second write, and the client retries.
 
 
 TRIES_MAX = 20
-"""Maximum attempts at a change, if other clients are faster each time."""
+"""The maximum number of attempts at a change that keeps losing races with other clients."""
 
 
 class ListWorkload(Workload):
-    """Elements are appended. Siblings are merged by appending what the first one lacks."""
+    """Appends to lists. A merge starts with the longest sibling and appends missing elements."""
 
     name = "append"
     model = "append"
@@ -99,36 +100,38 @@ class ListWorkload(Workload):
     ) -> dict[str, Any]:
         if step.f == "read":
             return {"value": self.shown(self._content(store.read(key, node=node)))}
-        for left in reversed(range(TRIES_MAX)):
+        for remaining in reversed(range(TRIES_MAX)):
             reading = store.read(key)
-            changed = self.changed(self._content(reading), session, key, step)
+            updated = self.changed(self._content(reading), session, key, step)
             try:
-                store.write(key, msgspec.json.encode(changed), over=reading)
+                store.write(key, msgspec.json.encode(updated), over=reading)
                 break
             except ChangedError:
-                if not left:
+                if not remaining:
                     raise
         return {}
 
     def _content(self, reading: Reading) -> Any:
-        return self.merge([msgspec.json.decode(one) for one in reading.values if one is not None])
+        return self.merge(
+            [msgspec.json.decode(value) for value in reading.values if value is not None]
+        )
 
     def merge(self, siblings: Sequence[Any]) -> Any:
-        """Merge the contents of all siblings; without siblings, an empty content."""
-        ordered = sorted(siblings, key=lambda one: (-len(one), one))
-        return list(dict.fromkeys(element for one in ordered for element in one))
+        """Merge the decoded siblings. Return an empty collection if there are none."""
+        ordered = sorted(siblings, key=lambda sibling: (-len(sibling), sibling))
+        return list(dict.fromkeys(element for sibling in ordered for element in sibling))
 
     def changed(self, content: Any, session: Session, key: str, step: Step) -> Any:
-        """The content after a step."""
+        """Return `content` with the change in `step` applied."""
         return [*content, step.value]
 
     def shown(self, content: Any) -> Any:
-        """The content as a read returns it."""
+        """Return the value that the history records for a read of `content`."""
         return content
 
 
 class SetWorkload(ListWorkload):
-    """Elements are added. Siblings are merged as a union."""
+    """Additions to sets. Siblings are merged by union."""
 
     name = "set"
     model = "set"
@@ -137,7 +140,7 @@ class SetWorkload(ListWorkload):
 
 
 class CartWorkload(SetWorkload):
-    """The Dynamo paper's cart: elements are added and removed."""
+    """Additions to and removals from shopping carts, as in the Dynamo paper."""
 
     name = "cart"
     model = "cart"
@@ -146,11 +149,15 @@ class CartWorkload(SetWorkload):
 
     def choose(self, rng: random.Random, session: Session, key: str) -> Step:
         step = super().choose(rng, session, key)
-        mine = session.memory.setdefault(key, [])
+        own_items = session.memory.setdefault(key, [])
         if step.f == "remove":
-            return Step("remove", mine.pop(rng.randrange(len(mine)))) if mine else Step("read")
+            return (
+                Step("remove", own_items.pop(rng.randrange(len(own_items))))
+                if own_items
+                else Step("read")
+            )
         if step.f == "add":
-            mine.append(step.value)
+            own_items.append(step.value)
         return step
 
     def changed(self, content: Any, session: Session, key: str, step: Step) -> Any:
@@ -160,10 +167,10 @@ class CartWorkload(SetWorkload):
 
 
 class CounterWorkload(SetWorkload):
-    """Numbers are added up. Each process keeps its own sum, and a merge takes the larger of each.
+    """Increments of counters. Each process has its own total, and a merge takes the maximum.
 
-    A grow-only counter: Shapiro et al., "A comprehensive study of Convergent and Commutative
-    Replicated Data Types", 2011, section 3.1.1.
+    This is the grow-only counter of Shapiro et al., "A comprehensive study of Convergent and
+    Commutative Replicated Data Types", 2011, section 3.1.1.
     """
 
     name = "counter"
@@ -177,15 +184,15 @@ class CounterWorkload(SetWorkload):
     def carry_out(
         self, store: Store, session: Session, key: str, step: Step, *, node: str | None = None
     ) -> dict[str, Any]:
-        done = super().carry_out(store, session, key, step, node=node)
+        fields = super().carry_out(store, session, key, step, node=node)
         if step.f == "add":
             session.memory[key] = session.memory.get(key, 0) + step.value
-        return done
+        return fields
 
     def merge(self, siblings: Sequence[Any]) -> Any:
         merged: dict[str, int] = {}
-        for one in siblings:
-            for process, total in one.items():
+        for sibling in siblings:
+            for process, total in sibling.items():
                 merged[process] = max(total, merged.get(process, 0))
         return merged
 
@@ -200,7 +207,7 @@ class CounterWorkload(SetWorkload):
 
 
 class RegisterWorkload(Workload):
-    """Reads, and overwriting writes."""
+    """Reads and overwrites of single values."""
 
     name = "register"
     model = "register"
@@ -221,7 +228,7 @@ class RegisterWorkload(Workload):
 
 
 class RecreateWorkload(RegisterWorkload):
-    """Keys are deleted and created again and again: a deleted value must not come back."""
+    """Repeated deletion and re-creation of keys, to detect deleted values that reappear."""
 
     name = "recreate"
     about = "delete keys and re-create them"
@@ -229,7 +236,7 @@ class RecreateWorkload(RegisterWorkload):
 
 
 class SiblingsWorkload(RegisterWorkload):
-    """Writes that supersede only what their client has read, or nothing."""
+    """Writes that use the causal context of the client's last read, mixed with blind writes."""
 
     name = "siblings"
     needs_siblings = True
@@ -265,7 +272,7 @@ WORKLOADS: dict[str, Workload] = {
 
 
 def workload_named(name: str) -> Workload:
-    """Raises `InvalidRequestError` if there is none."""
+    """Return the workload called `name`. Raise `InvalidRequestError` if the name is unknown."""
     if name not in WORKLOADS:
         raise InvalidRequestError(
             f"unknown workload {name!r}", hint=f"choose one of: {', '.join(WORKLOADS)}"

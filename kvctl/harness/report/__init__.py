@@ -1,6 +1,6 @@
-"""The report of a run as one HTML file. It needs the extra `kvctl[report]`.
+"""The HTML report of a run. It requires the `kvctl[report]` extra.
 
-* `plots`: latencies and throughput over time as SVG, with faults as bands.
-* `violation_picture`: the operations around a violation, one row for each process.
-* `html`: the whole file.
+* `html`: renders the page from `report.html.jinja`.
+* `plots`: latency and throughput over time as SVG, with faults as shaded bands.
+* `timeline`: the operations around a violation, with one row per process.
 """

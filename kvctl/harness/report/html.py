@@ -1,4 +1,4 @@
-"""The report as one HTML file: it needs no other file, no script and no network."""
+"""Rendering of the report as a self-contained HTML page without scripts or network access."""
 
 from __future__ import annotations
 
@@ -17,25 +17,28 @@ PICTURES_MAX = 12
 
 
 def html_report(history: History, verdict: Verdict, *, title: str, commands: Sequence[str]) -> str:
-    """`title`: what was checked; `commands`: command lines that repeat the run."""
+    """Return the HTML report. `title` describes the run, and `commands` reproduce it."""
     template = (
         resources.files("kvctl.harness.report").joinpath("report.html.jinja").read_text("utf-8")
     )
     environment = Environment(autoescape=True, undefined=StrictUndefined, trim_blocks=True)
-    broken = [violation for finding in verdict.findings for violation in finding.violations]
-    # Violations of promised guarantees come first: only they decide the verdict.
-    broken.sort(key=lambda one: one.guarantee not in verdict.promised)
+    violations = [violation for finding in verdict.findings for violation in finding.violations]
+    # List violations of required guarantees first, because only they determine the verdict.
+    violations.sort(key=lambda violation: violation.guarantee not in verdict.promised)
     return environment.from_string(template).render(
         title=title,
         commands=commands,
         verdict=verdict,
         document=verdict.to_json(),
-        sentences=GUARANTEES,
+        definitions=GUARANTEES,
         results=result_labels(verdict),
         tolerated_note=tolerated_note(verdict),
         plot=plot_run(history),
         faults=verdict.faults,
-        names_servers=any(one.replicas for one in history.operations),
-        violations=[(one, draw_violation(history, one)) for one in broken[:PICTURES_MAX]],
-        left_out=max(0, sum(one.violated for one in verdict.findings) - PICTURES_MAX),
+        has_replicas=any(op.replicas for op in history.operations),
+        violations=[
+            (violation, draw_violation(history, violation))
+            for violation in violations[:PICTURES_MAX]
+        ],
+        omitted=max(0, sum(finding.violated for finding in verdict.findings) - PICTURES_MAX),
     )

@@ -1,15 +1,15 @@
-"""Draws the operations around a violation: a row for each process, a bar for each operation.
+"""A timeline of a violation, with a row for each process and a bar for each operation.
 
     process 3   ├── write 3.7 ──┤
     process 5                      ├ read 2.1 ┤        time runs to the right
 
-The operations that show the violation are dark; others on the same key at that time are pale. A bar
-without an end is an operation with an unknown outcome. An arrow leads from a write to each read of
-its value.
+The operations that demonstrate the violation are dark, and concurrent operations on the same key
+are pale. An open-ended bar is an operation that never completed. An arrow leads from a write to
+each read of its value.
 
-Servers are below the processes, if the history names them. Arrows are messages: from the client to
-the server it asked, from there to the replicas, and back. A dot is a copy that was stored or read
-before the client had its answer. This shows why a read missed a write.
+If the history names nodes, they appear below the processes. There, arrows are messages: from the
+client to the coordinator, on to the replicas, and back. A dot marks a replica that stored or read
+the value before the client received its response. This shows why a read missed a write.
 """
 
 from __future__ import annotations
@@ -27,52 +27,54 @@ from kvctl.harness.report.plots import COLORS, NS_PER_S, draw_faults, svg_of, wi
 from kvctl.text.node_names import natural_order
 
 OTHERS_MAX = 12
-"""Maximum pale operations."""
+"""The maximum number of concurrent operations that are drawn for context."""
 WRITERS_MAX = 3
-"""If more writes were read, they are drawn without their messages."""
+"""The maximum number of observed writes that are added to a timeline with their messages."""
 LABEL_CHARS = 36
 MESSAGE_COLORS = ("#3a5fa0", "#a0562a")
-"""For changes, and for reads."""
+"""The colors for the messages of writes and reads, respectively."""
 
 
-@rc_context({"text.parse_math": False})  # a value with two dollar signs is no formula
+@rc_context({"text.parse_math": False})  # Dollar signs in a value are not math markup.
 def draw_violation(history: History, violation: Violation) -> str:
-    """The picture as an `<svg>` element; "" if no operation shows the violation."""
+    """Return the timeline as an `<svg>` element, or "" if the violation has no operations."""
     if not violation.operations:
         return ""
-    matter = {one.invoked for one in violation.operations}
-    shown = _around(history, violation, matter)
-    read_by = _read_by(shown)
-    written = {write.invoked for write, read in read_by if read.invoked in matter}
-    told = matter | written if len(written) <= WRITERS_MAX else matter
-    nodes = _servers_of(one for one in shown if one.invoked in told)
-    rows = [*dict.fromkeys(map(_row, shown)), *nodes]
+    involved = {op.invoked for op in violation.operations}
+    visible = _around(history, violation, involved)
+    observations = _read_by(visible)
+    written = {write.invoked for write, read in observations if read.invoked in involved}
+    labeled = involved | written if len(written) <= WRITERS_MAX else involved
+    nodes = _servers_of(op for op in visible if op.invoked in labeled)
+    rows = [*dict.fromkeys(map(_row, visible)), *nodes]
     figure = Figure(figsize=(10, 0.7 + 0.42 * len(rows)), layout="constrained")
     axes = figure.subplots()
-    axes.plot([0.0] * len(rows), rows, alpha=0)  # gives the rows their order
-    begin_ns = min(one.invoked_ns for one in shown)
-    end_ns = max(one.completed_ns or one.invoked_ns for one in shown) + 1
+    axes.plot([0.0] * len(rows), rows, alpha=0)  # This invisible line fixes the row order.
+    begin_ns = min(op.invoked_ns for op in visible)
+    end_ns = max(op.completed_ns or op.invoked_ns for op in visible) + 1
     begin_s, width_ms = begin_ns / NS_PER_S, (end_ns - begin_ns) / 1e6
     draw_faults(axes, history.faults, end_ns / NS_PER_S, unit_s=1e-3, start_s=begin_s)
     spans = {
-        one.invoked: (
-            (one.invoked_ns - begin_ns) / 1e6,
-            ((one.completed_ns or end_ns) - begin_ns) / 1e6,
+        op.invoked: (
+            (op.invoked_ns - begin_ns) / 1e6,
+            ((op.completed_ns or end_ns) - begin_ns) / 1e6,
         )
-        for one in shown
+        for op in visible
     }
-    for one in shown:
-        left_ms, right_ms = spans[one.invoked]
+    for op in visible:
+        left_ms, right_ms = spans[op.invoked]
         bar_ms = max(right_ms - left_ms, width_ms / 400)
-        color, alpha = COLORS[one.outcome], 0.9 if one.invoked in matter else 0.25
-        axes.barh(_row(one), bar_ms, left=left_ms, height=0.5, color=color, alpha=alpha)
-        if one.invoked in told:
-            is_late = left_ms > 0.7 * width_ms
-            _draw_label(axes, one, "right" if is_late else "left", right_ms if is_late else left_ms)
-            _draw_messages(axes, one, left_ms, right_ms)
-    for write, read in read_by:
+        color, alpha = COLORS[op.outcome], 0.9 if op.invoked in involved else 0.25
+        axes.barh(_row(op), bar_ms, left=left_ms, height=0.5, color=color, alpha=alpha)
+        if op.invoked in labeled:
+            is_near_end = left_ms > 0.7 * width_ms
+            _draw_label(
+                axes, op, "right" if is_near_end else "left", right_ms if is_near_end else left_ms
+            )
+            _draw_messages(axes, op, left_ms, right_ms)
+    for write, read in observations:
         # Messages replace these arrows where they are drawn.
-        alpha = 0.9 if not nodes and {write.invoked, read.invoked} <= matter else 0.25
+        alpha = 0.9 if not nodes and {write.invoked, read.invoked} <= involved else 0.25
         begin, end = spans[write.invoked][0], spans[read.invoked][1]
         _arrow(axes, (begin, _row(write)), (end, _row(read)), "#444444", alpha=alpha)
     axes.hlines(nodes, 0, width_ms, colors="#bbbbbb", linewidth=0.8, zorder=0)
@@ -84,55 +86,57 @@ def draw_violation(history: History, violation: Violation) -> str:
 
 
 def _row(operation: Operation) -> str:
-    """The row of its process, by name; those of the servers are below."""
+    """Return the name of the row for the operation's process."""
     return f"process {operation.process}"
 
 
 def _draw_label(axes: Axes, operation: Operation, side: str, place_ms: float) -> None:
-    """Above its bar, from one of its sides on."""
-    place, above = (place_ms, _row(operation)), (0, 10)
-    axes.annotate(_label(operation), place, above, textcoords="offset points", fontsize=9, ha=side)
+    """Draw the label above the operation's bar, aligned to `side` at `position_ms`."""
+    anchor, offset = (place_ms, _row(operation)), (0, 10)
+    axes.annotate(
+        _label(operation), anchor, offset, textcoords="offset points", fontsize=9, ha=side
+    )
 
 
 def _arrow(
     axes: Axes, begin: tuple[float, str], end: tuple[float, str], color: str, alpha: float = 1.0
 ) -> None:
-    """Between two points, each as milliseconds and row."""
+    """Draw an arrow between two points, each given as (milliseconds, row)."""
     style = {"arrowstyle": "->", "color": color, "alpha": alpha}
     axes.annotate("", xy=end, xytext=begin, arrowprops=style)
 
 
 def _draw_messages(axes: Axes, operation: Operation, left_ms: float, right_ms: float) -> None:
-    """Draw the messages from the client to its server, from there to the replicas, and back.
+    """Draw the messages from the client to the coordinator, on to the replicas, and back.
 
-    Their times are not recorded, so they are spread over the operation.
+    Message times are not recorded, so the arrows are spaced evenly across the operation.
     """
-    asked, process = operation.node, _row(operation)
-    if asked is None:
+    coordinator, process = operation.node, _row(operation)
+    if coordinator is None:
         return
     color = MESSAGE_COLORS[operation.f == "read"]
-    moments = [left_ms + (right_ms - left_ms) * part / 4 for part in range(5)]
-    _arrow(axes, (moments[0], process), (moments[1], asked), color)
+    times_ms = [left_ms + (right_ms - left_ms) * part / 4 for part in range(5)]
+    _arrow(axes, (times_ms[0], process), (times_ms[1], coordinator), color)
     for replica in operation.replicas or ():
-        axes.plot(moments[2], replica, "o", color=color, markersize=6)
-        if replica != asked:
-            _arrow(axes, (moments[1], asked), (moments[2], replica), color)
-            _arrow(axes, (moments[2], replica), (moments[3], asked), color, alpha=0.5)
-    _arrow(axes, (moments[3], asked), (moments[4], process), color, alpha=0.5)
+        axes.plot(times_ms[2], replica, "o", color=color, markersize=6)
+        if replica != coordinator:
+            _arrow(axes, (times_ms[1], coordinator), (times_ms[2], replica), color)
+            _arrow(axes, (times_ms[2], replica), (times_ms[3], coordinator), color, alpha=0.5)
+    _arrow(axes, (times_ms[3], coordinator), (times_ms[4], process), color, alpha=0.5)
 
 
 def _servers_of(operations: Iterable[Operation]) -> list[str]:
-    """The servers that took part, as far as recorded."""
+    """Return the recorded coordinators and replicas of `operations`, in natural order."""
     return sorted(
-        {name for one in operations if one.node for name in (one.node, *(one.replicas or ()))},
+        {name for op in operations if op.node for name in (op.node, *(op.replicas or ()))},
         key=natural_order,
     )
 
 
 def _read_by(shown: list[Operation]) -> list[tuple[Operation, Operation]]:
-    """Writes, each with a read that shows its value."""
-    changes = (one for one in shown if one.f != "read" and one.value is not None)
-    writes = {one.value[1] if one.f == "cas" else one.value: one for one in changes}
+    """Pair each write with every read that returned its value."""
+    changes = (op for op in shown if op.f != "read" and op.value is not None)
+    writes = {op.value[1] if op.f == "cas" else op.value: op for op in changes}
     return [
         (writes[value], read)
         for read in shown
@@ -149,24 +153,22 @@ def _values_of(read: Operation) -> tuple[Hashable, ...]:
 
 
 def _around(history: History, violation: Violation, matter: set[int]) -> list[Operation]:
-    """The operations of the violation, the writes that they read, and others at that time."""
-    begin_ns = min(one.invoked_ns for one in violation.operations)
-    end_ns = max(one.completed_ns or one.invoked_ns for one in violation.operations)
+    """Return the violation's operations, the writes they observed, and concurrent operations."""
+    begin_ns = min(op.invoked_ns for op in violation.operations)
+    end_ns = max(op.completed_ns or op.invoked_ns for op in violation.operations)
     on_key = history.by_key.get(violation.key, ())
-    needed = [one for one in on_key if one.invoked in matter]
-    changes = [one for one in on_key if one.f != "read"]
+    needed = [op for op in on_key if op.invoked in matter]
+    changes = [op for op in on_key if op.f != "read"]
     written = {write.invoked: write for write, _ in _read_by([*changes, *needed])}
-    # Some values of a read may be old, and their writes would stretch the time axis.
+    # A read of many values may include old ones, whose writes would stretch the time axis.
     if len(written) <= WRITERS_MAX:
-        needed += [one for number, one in written.items() if number not in matter]
+        needed += [op for number, op in written.items() if number not in matter]
     others = [
-        one
-        for one in on_key
-        if one not in needed
-        and one.invoked_ns <= end_ns
-        and (one.completed_ns or end_ns) >= begin_ns
+        op
+        for op in on_key
+        if op not in needed and op.invoked_ns <= end_ns and (op.completed_ns or end_ns) >= begin_ns
     ]
-    return sorted([*needed, *others[-OTHERS_MAX:]], key=lambda one: one.invoked)
+    return sorted([*needed, *others[-OTHERS_MAX:]], key=lambda op: op.invoked)
 
 
 def _label(operation: Operation) -> str:
