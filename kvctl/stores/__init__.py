@@ -1,15 +1,15 @@
-"""The stores that can be checked, behind one interface.
+"""Drivers that put kvctl and external stores behind one interface.
 
-* `store`: `Store`: the connection of a client: read, write and delete.
-* `target`: `Target`: a running system: its servers, its possible faults, its guarantees.
-* `kvctl_cluster`: a cluster of kvctl, with all kinds of faults.
-* `cluster_faults`: injects the faults of a schedule there, and counts their hits.
-* `etcd`, `redis`, `cassandra`: other stores, by URL; `local_servers`: kills and
-  pauses them on this machine.
-* `url`: the target that a URL names; `store_url`: what the URL says, and how it is shown.
-* `store_client`: another store as a client for `kvctl bench`, `load` and `dump`.
+* `base`: `Store`, a client connection that reads, writes, deletes and lists keys.
+* `target`: `Target`, a running system with its nodes, supported faults and guarantees.
+* `fault_schedule`: the kinds of fault, and a schedule of faults generated from a seed.
+* `native`: a kvctl cluster as a target. `native_faults` injects every kind of fault into it.
+* `etcd`, `redis`, `cassandra`: external stores. `process_faults` kills and pauses their servers if
+  they run on this host.
+* `url`: parses and redacts store URLs. `registry` opens the target for a URL.
+* `client_adapter`: presents an external store as a client for `kvctl bench`, `load` and `dump`.
 
-A new store needs a `Store` that reads, writes and lists keys; a `LocalServers` that names its
-servers, opens a `Store`, and tells whether all have settled; and its scheme in `store_url` and
-`url`. Faults, the load, benchmarks and moving records follow from that.
+To add a store, implement a `Store` and an `ExternalTarget` that lists the servers, opens
+connections and detects convergence. Then add its URL scheme to `url` and `registry`. Fault
+injection, workloads, benchmarks, import and export need no further code.
 """

@@ -1,11 +1,11 @@
-"""The interface of a store: reads, writes with an explicit context, a list of keys.
+"""The `Store` interface: reads, writes with an optional causal context, and key listing.
 
-By default a write replaces the current value. With `over`, a `Reading`, it supersedes exactly what
-that read returned. If the key has changed since then, a store with siblings keeps both versions,
-and any other store refuses the write (`ChangedError`).
+By default, a write replaces the current value. If `over` is a `ReadResult`, the write supersedes
+exactly what that read returned. If the key has changed in the meantime, a store with siblings keeps
+both versions, and any other store rejects the write with `ChangedError`.
 
-Errors are those of `kvctl_node.errors`: `IndeterminateError` if a write may have been applied, now
-or later; every other `StoreError` if it definitely was not.
+Errors come from `kvctl_node.errors`. `IndeterminateError` means that a write may have been applied
+or may still be applied. Any other `StoreError` means that it definitely was not.
 """
 
 from __future__ import annotations
@@ -19,45 +19,45 @@ from kvctl_node.errors import StoreError
 
 
 def name_of(key: bytes) -> str:
-    """A key as text. Bytes that are no UTF-8 text survive it, as in the names of files."""
+    """Decode a key, preserving invalid UTF-8 as surrogate escapes, like `os.fsdecode`."""
     return key.decode("utf-8", "surrogateescape")
 
 
 def bytes_of(name: str) -> bytes:
-    """A key as the bytes that the store has."""
+    """Encode a key as bytes, reversing `decode_key`."""
     return name.encode("utf-8", "surrogateescape")
 
 
 class Reading(NamedTuple):
-    """The result of one read."""
+    """The values and the context that a read returned."""
 
     values: tuple[bytes | None, ...]
-    """Several values are siblings, and None among them is a delete; () if there is no value."""
+    """The siblings, with None for a tombstone. Empty if the key has no value."""
     context: Any = None
-    """The store's identifier of what was read: a causal context, a revision."""
+    """The store's ID for the version that was read, such as a causal context or revision."""
 
 
 UNSEEN = Reading(())
-"""A write over this supersedes nothing: a blind write, for stores with siblings."""
+"""The `over` argument for a blind write, which supersedes nothing in a store with siblings."""
 
 
 class Request(NamedTuple):
-    """A read, or a write without `over`."""
+    """A read, or an unconditional write or delete."""
 
     key: str
     value: bytes | None = None
-    """What a write stores; None deletes."""
+    """The value to write, or None to delete the key."""
     reads: bool = False
 
 
 class Record(NamedTuple):
-    """A key of a store, with what it has; the result of a get, like `kvctl.client.GetResult`."""
+    """A key and its values, with the same interface as `kvctl.client.GetResult`."""
 
     key: bytes
     values: tuple[bytes | None, ...] | None
-    """As in a `Reading`; None if it has something else than a value."""
+    """The values as in `ReadResult`, or None if the key has another type, such as a Redis list."""
     expires: bool = False
-    """Whether the store deletes the key by itself at some time."""
+    """Whether the key has a TTL or lease."""
 
     @property
     def text(self) -> str:
@@ -69,7 +69,7 @@ class Record(NamedTuple):
 
     @property
     def siblings(self) -> tuple[Version, ...]:
-        """The value, without a version: other stores have no vector clocks."""
+        """The values as versions with empty vector clocks, which external stores lack."""
         return tuple(Version(value, value is None, [], ("", 0)) for value in self.values or ())
 
 
@@ -78,46 +78,47 @@ class ChangedError(StoreError):
 
 
 class Store(ABC):
-    """One client's connection, for one thread."""
+    """One client's connection to a store. It is not thread-safe."""
 
     asked: str | None = None
-    """The server that handled the last successful request, if known."""
+    """The node that handled the last successful request, if known."""
     answered: tuple[str, ...] | None = None
-    """The replicas that had answered that server."""
+    """The replicas that responded to the coordinator of the last successful request, if known."""
 
     @abstractmethod
     def read(self, key: str, *, node: str | None = None) -> Reading:
-        """Read a key; with `node`, from that server alone."""
+        """Read a key. With `node`, read from that node only."""
 
     @abstractmethod
     def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
-        """Write, or delete with None; see above for `over`."""
+        """Write a value, or delete the key if it is None. The module docstring explains `over`."""
 
     def begin(self, request: Request, on_answer: Callable[[Reading | StoreError], None]) -> None:
-        """Carry out a request, and hand over its reading or its error.
+        """Execute `request`, and pass its result or error to `on_response`.
 
-        By default it is over when this returns. A store that can have several requests under way
-        (`Target.requests_per_store`) returns at once, and answers from another thread.
+        The default implementation is synchronous. A store that supports concurrent requests (see
+        `Target.requests_per_store`) returns immediately and calls `on_response` from another
+        thread.
         """
-        answer: Reading | StoreError = UNSEEN
+        response: Reading | StoreError = UNSEEN
         try:
             if request.reads:
-                answer = self.read(request.key)
+                response = self.read(request.key)
             else:
                 self.write(request.key, request.value)
         except StoreError as error:
-            answer = error
-        on_answer(answer)
+            response = error
+        on_answer(response)
 
     @abstractmethod
     def keys(self, prefix: str) -> Iterator[bytes]:
-        """The keys with this prefix, in any order, possibly with repetitions."""
+        """Yield the keys that start with `prefix`, in any order and possibly with duplicates."""
 
     def records(self, prefix: str) -> Iterator[Record]:
-        """The same keys, with what they have. By default each is read for itself."""
+        """Yield the records whose keys start with `prefix`. By default, read them one by one."""
         for key in self.keys(prefix):
             yield Record(key, self.read(name_of(key)).values)
 
     @abstractmethod
     def close(self) -> None:
-        """Close the connection; idempotent."""
+        """Close the connection. Calling this again has no effect."""

@@ -1,8 +1,8 @@
-"""Another store, with the methods of kvctl's client that `bench`, `load` and `dump` use.
+"""An adapter that gives an external store the client methods that `bench`, `load` and `dump` use.
 
-Most stores handle one request at a time, so requests are sent from threads with one connection
-each. The next batch uses the same connections: opening one to a Redis cluster takes 30 ms of
-processor time. Callbacks run in the thread that submits, as with `kvctl.client.Batch`.
+Most store connections handle one request at a time, so requests are sent from threads with one
+connection each. Connections are reused across batches, because opening one to a Redis cluster takes
+30 ms of CPU time. Callbacks run in the submitting thread, as with `kvctl.client.Batch`.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 
 NO_VALUE = "{} of a non-string type, such as a list or hash"
 EXPIRY = "the expiry time of {}"
-"""What a record cannot have."""
+"""Message templates for data that the record format cannot represent."""
 
 THREADS_MAX = 64
-"""More threads would only wait for each other."""
+"""The maximum number of threads per batch. More would only add contention."""
 
 
 def _text(key: str | bytes) -> str:
@@ -40,7 +40,7 @@ def _text(key: str | bytes) -> str:
 
 
 class StorePending:
-    """A request under way, like `kvctl.client.Pending`."""
+    """A request in flight, like `kvctl.client.Pending`."""
 
     def __init__(self, request: Request, on_done: Callable[[Any], None] | None) -> None:
         self.request = request
@@ -48,13 +48,13 @@ class StorePending:
         self.on_done = on_done
         self.error: StoreError | None = None
         self.values: tuple[bytes | None, ...] = ()
-        """What a read has found."""
+        """The values that a read returned."""
         self.reply: GetDone | None = None
         self.started_at = time.monotonic()
         self.finished_at = 0.0
 
     def on_answer(self, done: Callable[[StorePending], None], answer: Reading | StoreError) -> None:
-        """Keep the answer or error."""
+        """Store the result or error, then call `done`."""
         if isinstance(answer, StoreError):
             self.error = answer
         elif self.request.reads:
@@ -67,13 +67,13 @@ class StorePending:
         return Record(self.key, self.values)
 
     def answered(self) -> None:
-        """Raises the error of the request. Call it only after the batch."""
+        """Raise the request's error, if any. Call this only after the batch has finished."""
         if self.error is not None:
             raise self.error
 
 
 class StoreBatch:
-    """Keeps up to `in_flight` requests under way. Requests for one key keep their order."""
+    """A batch of up to `in_flight` concurrent requests. Requests for one key stay in order."""
 
     def __init__(
         self, client: StoreClient, in_flight: int, on_done: Callable[[Any], None] | None
@@ -87,14 +87,14 @@ class StoreBatch:
         self._threads: list[Thread] = []
         threads = ceil(in_flight / client.target.requests_per_store)
         for _ in range(min(threads, THREADS_MAX)):
-            waiting: SimpleQueue[StorePending | None] = SimpleQueue()
-            thread = Thread(target=self._work, args=(client, waiting), daemon=True)
-            self._waiting.append(waiting)
+            queue: SimpleQueue[StorePending | None] = SimpleQueue()
+            thread = Thread(target=self._work, args=(client, queue), daemon=True)
+            self._waiting.append(queue)
             self._threads.append(thread)
             thread.start()
 
     def put(self, key: str | bytes, value: bytes, **options: Any) -> StorePending:
-        """Submit a write; blocks while the batch is full. Of the options only `on_done` matters."""
+        """Submit a write, blocking while the batch is full. Only the `on_done` option is used."""
         return self._submit(Request(_text(key), value), options.get("on_done"))
 
     def delete(self, key: str | bytes, **options: Any) -> StorePending:
@@ -120,8 +120,8 @@ class StoreBatch:
             while self._outstanding and error is None:
                 self._finish_one()
         finally:
-            for waiting in self._waiting:
-                waiting.put(None)
+            for queue in self._waiting:
+                queue.put(None)
             for thread in self._threads:
                 thread.join()
 
@@ -146,18 +146,18 @@ class StoreBatch:
             with client.lent_store() as store:
                 while (pending := waiting.get()) is not None and not self._is_abandoned:
                     store.begin(pending.request, partial(pending.on_answer, self._done.put))
-        except BaseException as error:  # noqa: BLE001 - the top of the thread; raised by the batch
+        except BaseException as error:  # noqa: BLE001 - the batch re-raises it in the submitting thread
             self._done.put(error)
 
 
 class StoreClient:
-    """A client of another store; a context manager."""
+    """A client of an external store. Use it as a context manager to close its connections."""
 
     def __init__(self, target: Target) -> None:
         self.target = target
         self._idle: list[Store] = []
         self.left_out: Counter[str] = Counter()
-        """What the last `scan` left out, as above, and the number of keys that it concerns."""
+        """The number of keys whose value (`NO_VALUE`) or TTL (`EXPIRY`) the last `scan` skipped."""
 
     def __enter__(self) -> StoreClient:
         return self
@@ -169,7 +169,7 @@ class StoreClient:
 
     @contextmanager
     def lent_store(self) -> Iterator[Store]:
-        """An open connection that nobody uses, for one thread."""
+        """Lend an idle or new connection to the calling thread for the duration of the block."""
         try:
             store = self._idle.pop()
         except IndexError:
@@ -186,18 +186,18 @@ class StoreClient:
         ordered: bool = False,
         on_done: Callable[[Any], None] | None = None,
     ) -> StoreBatch:
-        """A batch of concurrent requests, always `ordered`."""
+        """Return a batch of concurrent requests. Requests for one key always stay in order."""
         return StoreBatch(self, in_flight or self.usual_in_flight, on_done)
 
     @property
     def usual_in_flight(self) -> int:
-        """As many as for a cluster of one node: how many servers there are is not known."""
+        """The default in-flight limit of a one-node cluster, since the store's size is unknown."""
         return usual_in_flight(1)
 
     def scan(
         self, prefix: str | bytes = "", *, keys_only: bool = False, r: int | None = None
     ) -> Iterator[Record]:
-        """The keys with a prefix, and their values; `left_out` counts what a record cannot have."""
+        """Yield the records with a key prefix, and count unrepresentable data in `skipped`."""
         text = _text(prefix)
         self.left_out.clear()
         with self.lent_store() as store:
@@ -213,11 +213,10 @@ class StoreClient:
                 yield record
 
     def describe(self) -> Target:
-        """It has the quorum of its requests, and no map."""
+        """Return the target, which has the `quorum` of a cluster description but no topology."""
         return self.target
 
 
 def connect_to(url: str, asked: Asked = USUAL) -> Client:
-    """A client of the store at a URL, with the methods above only. Raises the errors of
-    `target_at`."""
+    """Return a `StoreClient` for `url`, cast to `Client`. Errors from `open_target` propagate."""
     return cast("Client", StoreClient(target_at(url, asked)))

@@ -1,11 +1,11 @@
 """An etcd cluster as a target: `etcd://[USER:PASSWORD@]HOST:PORT[,HOST:PORT...]`.
 
-It uses the JSON gateway that every etcd serves beside gRPC
-(https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway/). A request is a small POST, so no client
+The driver uses the JSON gateway that every etcd server offers alongside gRPC
+(https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway/). Each request is a small POST, so no client
 library is needed.
 
-A write that fails was definitely not carried out if its request was not sent to the end, or if the
-server refused it before it proposed it to the others. After anything else it may have been.
+A failed write was definitely not applied if the request was not sent in full, or if the server
+rejected it before proposing it to Raft. After any other failure, the outcome is unknown.
 """
 
 from __future__ import annotations
@@ -28,22 +28,22 @@ from kvctl_node.errors import IndeterminateError, UnavailableError
 REQUEST_TIMEOUT_S = 2.0
 KEYS_PER_PAGE = 1000
 REFUSALS: Final = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
-"""The gRPC codes of refusals: an invalid or too large request, no space left, no permission."""
+"""The gRPC codes of rejections, such as an invalid request, no space or no permission."""
 REFUSALS_IN_WORDS: Final = frozenset(
     {"etcdserver: no leader", "etcdserver: too many requests", "raft: stopped"}
 )
-"""Some releases give these the code of a timeout, or that of an unknown error."""
+"""Rejections that some etcd releases report with the code for a timeout or an unknown error."""
 
 
 class RefusedError(UnavailableError):
-    """The server refused the request, and carried nothing out."""
+    """The server rejected the request without applying it."""
 
 
 class EtcdConnection:
-    """A connection to one server, logged in if there is a user."""
+    """An HTTP connection to one server, authenticated if the URL has a user."""
 
     def __init__(self, server: str, url: StoreUrl) -> None:
-        """Raises `OSError`, `HTTPException` or `UnavailableError`."""
+        """Connect and log in. Raise `OSError`, `HTTPException` or `UnavailableError` on failure."""
         self._server = server
         self._http = HTTPConnection(*split_server(server), timeout=REQUEST_TIMEOUT_S)
         self._http.connect()
@@ -54,34 +54,38 @@ class EtcdConnection:
 
     @property
     def is_closed(self) -> bool:
-        """Whether the server has closed the connection, as far as is known."""
-        if self._http.sock is None:  # it said so in its answer, as some proxies do
+        """Whether the server is known to have closed the connection."""
+        if self._http.sock is None:  # The response had `Connection: close`, as some proxies send.
             return True
-        news = select.poll()
-        news.register(self._http.sock, select.POLLIN)
-        return bool(news.poll(0))  # between two requests it has nothing else to say
+        poller = select.poll()
+        poller.register(self._http.sock, select.POLLIN)
+        return bool(poller.poll(0))  # An idle socket is readable only at EOF.
 
     def send(self, path: str, question: dict[str, Any]) -> None:
-        """Raises `OSError` or `HTTPException` if the server did not get the whole request."""
+        """Send a request. Raise `OSError` or `HTTPException` if it was not sent in full."""
         self._http.request("POST", f"/v3/{path}", msgspec.json.encode(question), self._headers)
 
     def answer(self) -> dict[str, Any]:
-        """Raises `OSError`, `HTTPException`, or `UnavailableError` with the server's message."""
+        """Return the decoded response.
+
+        Raise `OSError` or `HTTPException` if the connection fails, and `UnavailableError` with the
+        server's message for an error response.
+        """
         response = self._http.getresponse()
         content = response.read()
         if response.status == 200:
             document: dict[str, Any] = msgspec.json.decode(content)
             return document
-        said = content.decode("utf-8", "replace").strip()
+        message = content.decode("utf-8", "replace").strip()
         code = 0
         try:
             failure = msgspec.json.decode(content, type=_Failure)
-            said, code = failure.error or failure.message or said, failure.code
+            message, code = failure.error or failure.message or message, failure.code
         except msgspec.DecodeError:
-            pass  # a proxy between us, for example; its words are told as they are
-        raise (RefusedError if is_refusal(code, said) else UnavailableError)(
-            f"{self._server} returned HTTP {response.status}: {said}",
-            hint=LOGIN_HINT if "auth" in said or "user name" in said else "",
+            pass  # The body may come from a proxy; report it verbatim.
+        raise (RefusedError if is_refusal(code, message) else UnavailableError)(
+            f"{self._server} returned HTTP {response.status}: {message}",
+            hint=LOGIN_HINT if "auth" in message or "user name" in message else "",
         )
 
     def close(self) -> None:
@@ -89,12 +93,12 @@ class EtcdConnection:
 
 
 def is_refusal(code: int, said: str) -> bool:
-    """Whether nothing was carried out. `code`: of gRPC; `said`: the server's own words."""
+    """Return whether a gRPC code and error message prove that the request was not applied."""
     return code in REFUSALS or said in REFUSALS_IN_WORDS
 
 
 class _Failure(msgspec.Struct):
-    """What a server says with any status but 200."""
+    """The body of a response whose status is not 200."""
 
     error: str = ""
     message: str = ""
@@ -102,7 +106,7 @@ class _Failure(msgspec.Struct):
 
 
 class EtcdStore(Store):
-    """One client. It uses one server until that fails, then the next."""
+    """One client. It uses one server until a request fails, then moves to the next."""
 
     def __init__(self, url: StoreUrl, first: int = 0) -> None:
         self._url = url
@@ -110,11 +114,11 @@ class EtcdStore(Store):
         self._connection: EtcdConnection | None = None
 
     def read(self, key: str, *, node: str | None = None) -> Reading:
-        """With `node`: a serializable read of that server, which may be stale."""
-        question: dict[str, Any] = {"key": _encoded(bytes_of(key))}
+        """Read a key. With `node`, do a serializable read on that server, which may be stale."""
+        body: dict[str, Any] = {"key": _encoded(bytes_of(key))}
         if node is not None:
-            return _reading(ask(node, "kv/range", {**question, "serializable": True}, self._url))
-        return _reading(self.ask("kv/range", question))
+            return _reading(ask(node, "kv/range", {**body, "serializable": True}, self._url))
+        return _reading(self.ask("kv/range", body))
 
     def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
         name = _encoded(bytes_of(key))
@@ -123,30 +127,30 @@ class EtcdStore(Store):
         else:
             change = {"request_put": {"key": name, "value": _encoded(value)}}
         condition = [] if over is None else [_unchanged(name, over.context)]
-        done = self.ask("kv/txn", {"compare": condition, "success": [change]}, writes=True)
-        if not done.get("succeeded"):
+        response = self.ask("kv/txn", {"compare": condition, "success": [change]}, writes=True)
+        if not response.get("succeeded"):
             raise ChangedError(f"key {key} has changed since it was read")
 
     def records(self, prefix: str) -> Iterator[Record]:
         for key in self.keys(prefix):
-            found = self.ask("kv/range", {"key": _encoded(key)})
-            expires = any(int(entry.get("lease", 0)) for entry in found.get("kvs", ()))
-            yield Record(key, _reading(found).values, expires)
+            response = self.ask("kv/range", {"key": _encoded(key)})
+            expires = any(int(entry.get("lease", 0)) for entry in response.get("kvs", ()))
+            yield Record(key, _reading(response).values, expires)
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         start = bytes_of(prefix)
-        first, after = start or b"\0", _after(start)
+        first, range_end = start or b"\0", _after(start)
         while True:
-            question = {
+            body = {
                 "key": _encoded(first),
-                "range_end": _encoded(after),
+                "range_end": _encoded(range_end),
                 "limit": str(KEYS_PER_PAGE),
                 "keys_only": True,
             }
-            found = self.ask("kv/range", question)
-            names = [base64.b64decode(entry["key"]) for entry in found.get("kvs", ())]
+            response = self.ask("kv/range", body)
+            names = [base64.b64decode(entry["key"]) for entry in response.get("kvs", ())]
             yield from names
-            if not found.get("more"):
+            if not response.get("more"):
                 return
             first = names[-1] + b"\0"
 
@@ -156,7 +160,11 @@ class EtcdStore(Store):
             self._connection = None
 
     def ask(self, path: str, question: dict[str, Any], *, writes: bool = False) -> dict[str, Any]:
-        """Raises `IndeterminateError` if a write may have been carried out."""
+        """Send a request to the first server that accepts it, and return the response.
+
+        Raise `IndeterminateError` if a write may have been applied, and `UnavailableError` for any
+        other failure.
+        """
         reason = ""
         for _ in self._url.servers:
             server = self._url.servers[self._place]
@@ -172,7 +180,7 @@ class EtcdStore(Store):
             try:
                 return self._connection.answer()
             except RefusedError:
-                self.close()  # the login may have expired
+                self.close()  # The auth token may have expired.
                 raise
             except (OSError, HTTPException, UnavailableError) as error:
                 self._move_on()
@@ -186,12 +194,12 @@ class EtcdStore(Store):
 
 
 class EtcdCluster(LocalServers):
-    """The servers. For faults they must be on this machine."""
+    """The etcd servers in a URL. Fault injection requires them to run on this host."""
 
     promised = frozenset(Guarantee) - {Guarantee.SIBLINGS}
 
     def __init__(self, url: StoreUrl) -> None:
-        """Raises `UnavailableError` if a server does not answer."""
+        """Contact every server. Raise `UnavailableError` if any does not respond."""
         self._url = url
         self.nodes = url.servers
         self.readers = self.nodes
@@ -204,23 +212,23 @@ class EtcdCluster(LocalServers):
         return EtcdStore(self._url, self._opened)
 
     def missing(self) -> str:
-        """Settled: every server answers and has applied the same entries."""
+        """Check that every server responds and has the same Raft applied index."""
         applied = {self._applied(server) for server in self.nodes}
         return "the servers have different Raft applied indexes" if len(applied) > 1 else ""
 
     def _applied(self, server: str) -> int:
-        """The number of log entries that a server has applied."""
+        """Return the index of the last Raft log entry that `server` has applied."""
         return int(ask(server, "maintenance/status", {}, self._url)["raftAppliedIndex"])
 
 
 def ask(server: str, path: str, question: dict[str, Any], url: StoreUrl) -> dict[str, Any]:
-    """Ask one server, once. Raises `UnavailableError`."""
+    """Send a request to one server, without failover. Raise `UnavailableError` on failure."""
     with closing(EtcdStore(url._replace(servers=(server,)))) as store:
         return store.ask(path, question)
 
 
 def _reading(found: dict[str, Any]) -> Reading:
-    """The answer to a question for one key."""
+    """Convert the response to a single-key range request."""
     if not found.get("kvs"):
         return Reading((), 0)
     [entry] = found["kvs"]
@@ -232,7 +240,7 @@ def _unchanged(name: str, revision: int) -> dict[str, Any]:
 
 
 def _after(prefix: bytes) -> bytes:
-    """The first key after all that begin with the prefix; b"\\0" stands for the end."""
+    """Return the first key after all keys with `prefix`. A zero byte means no upper bound."""
     head = prefix.rstrip(b"\xff")
     return head[:-1] + bytes([head[-1] + 1]) if head else b"\0"
 

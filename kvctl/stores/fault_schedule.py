@@ -1,13 +1,13 @@
-"""The schedule of faults, drawn from a seed before the run.
+"""The fault schedule, which is generated from a seed before the run.
 
     time     0 ├─quiet─┤ kill n2 ├──quiet──┤ partition n1,n4 │ ├──quiet──┤ end
                                                  │ pause n5 │
 
-The run is divided into slots of some seconds. One fault begins in each slot. Some end in the same
-slot, so that the store can recover; others last into the next, so that faults overlap. Every kind
-comes once before any comes again. The last part of the run has no faults.
+The run is divided into slots of a few seconds, and one fault starts in each slot. Some faults end
+in the same slot, so that the store can recover; others last into the next, so that faults overlap.
+Every kind occurs once before any kind repeats. The last part of the run has no faults.
 
-Data is damaged on one disk only, because no store survives damage to all of them.
+Only one node's disk is ever corrupted, because no store survives the corruption of all its disks.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ from kvctl_node.errors import InvalidRequestError
 
 SLOT_S = 6.0
 BEGIN_SHARE = 0.08
-"""Share of the run before the first fault."""
+"""The fraction of the run that passes before the first fault."""
 END_SHARE = 0.9
-"""Share of the run until the last fault is over."""
+"""The fraction of the run by which the last fault has ended."""
 RETURN_S = 5.0
-"""Time that a restarted node may need before it serves."""
+"""The time that a restarted node may need before it serves requests."""
 
 
 class FaultKind(StrEnum):
-    """The names for `--faults`."""
+    """The kinds of fault, as named in `--faults`."""
 
     KILL = "kill"
     PAUSE = "pause"
@@ -42,29 +42,29 @@ class FaultKind(StrEnum):
 
 
 class DiskHarm(StrEnum):
-    """Faults of a disk."""
+    """The kinds of disk fault."""
 
     FULL = "full"
-    """There is no free space for a while."""
+    """The disk has no free space while the fault lasts."""
     SLOW = "slow"
-    """Every commit takes longer for a while."""
+    """Every commit is delayed while the fault lasts."""
     BIT = "flipped bit"
-    """The process dies right after a commit, and one stored bit is wrong."""
+    """The process crashes right after a commit, and one stored bit is flipped."""
     TAIL = "lost tail"
-    """The process dies right after a commit, and its last writes are gone."""
+    """The process crashes right after a commit, and its most recent writes are lost."""
 
     @property
     def damages(self) -> bool:
-        """Whether data is lost."""
+        """Whether the fault destroys stored data."""
         return self in (DiskHarm.BIT, DiskHarm.TAIL)
 
 
 FAULT_WORDS = ("none", *FaultKind)
-"""What `--faults` takes."""
+"""The values that `--faults` accepts."""
 
 
 def fault_kinds(names: Iterable[str]) -> tuple[FaultKind, ...]:
-    """The kinds by name; () for `none` alone. Raises `InvalidRequestError`."""
+    """Parse fault names; `none` alone yields (). Raise `InvalidRequestError` for unknown names."""
     given = [name.strip() for name in names if name.strip()]
     if given == ["none"]:
         return ()
@@ -81,25 +81,25 @@ _ON_MACHINES = (*_ON_NODES, FaultKind.CLOCK, FaultKind.DISK)
 
 
 class PlannedFault(NamedTuple):
-    """One fault. Times are in seconds from the beginning of the run."""
+    """One scheduled fault. Times are in seconds from the start of the run."""
 
     id: int
     kind: FaultKind
     begins_s: float
     ends_s: float
     nodes: tuple[str, ...]
-    """The nodes affected; of a partition, one side; () for a server that joins and leaves."""
+    """The affected nodes: one side of a network partition, or () for a topology change."""
     loss: float = 0.0
-    """Of a link: the share of messages that are lost."""
+    """For a link fault, the fraction of messages that are dropped."""
     delay_ms: int = 0
-    """Of a link: delay of each message. Of a slow disk: delay of each commit."""
+    """The delay of each message for a link fault, or of each commit for a slow disk."""
     offset_ms: int = 0
-    """Of a clock: how far it is ahead; negative: behind."""
+    """For a clock fault, the skew. A negative value sets the clock back."""
     harm: str = ""
-    """Of a disk: a `DiskHarm`."""
+    """For a disk fault, a `DiskFault` value."""
 
     def __str__(self) -> str:
-        """`n1,n2`, and the details of a link, a clock or a disk."""
+        """Return the nodes, such as `n1,n2`, with the details of a link, clock or disk fault."""
         parts = (
             f"{self.loss:.0%} loss" if self.loss else "",
             f"{self.offset_ms:+} ms skew" if self.offset_ms else "",
@@ -114,7 +114,7 @@ class PlannedFault(NamedTuple):
 def draw_schedule(
     seed: int, kinds: Sequence[FaultKind], nodes: Sequence[str], seconds: float
 ) -> tuple[PlannedFault, ...]:
-    """The faults of a run, in the order in which they begin. The arguments determine them."""
+    """Return the faults of a run in start order. The result depends only on the arguments."""
     if not kinds:
         return ()
     rng = random.Random(f"faults {seed}")
@@ -122,14 +122,14 @@ def draw_schedule(
     count = max(len(kinds), round((end_s - begin_s) / SLOT_S))
     slot_s = (end_s - begin_s) / count
     planned: list[PlannedFault] = []
-    turns: list[FaultKind] = []
+    pending_kinds: list[FaultKind] = []
     for number in range(count):
-        if not turns:
-            # A server can join only while most others run, so this comes before other faults.
-            turns = sorted(rng.sample(kinds, len(kinds)), key=FaultKind.TOPOLOGY.__eq__)
+        if not pending_kinds:
+            # A node can join only while a majority is up, so topology changes go first.
+            pending_kinds = sorted(rng.sample(kinds, len(kinds)), key=FaultKind.TOPOLOGY.__eq__)
         begins_s = begin_s + (number + rng.uniform(0.0, 0.3)) * slot_s
         ends_s = min(end_s, begins_s + rng.uniform(0.4, 1.4) * slot_s)
-        planned.append(_draw(rng, number, turns.pop(), begins_s, ends_s, nodes, planned))
+        planned.append(_draw(rng, number, pending_kinds.pop(), begins_s, ends_s, nodes, planned))
     return tuple(planned)
 
 
@@ -144,44 +144,44 @@ def _draw(
 ) -> PlannedFault:
     fault = PlannedFault(number, kind, round(begins_s, 3), round(ends_s, 3), ())
     # A stopped node cannot be stopped again, and the links to it carry no messages.
-    gone = {
+    down = {
         name
         for other in before
         if other.kind in _ON_MACHINES and other.ends_s + RETURN_S >= begins_s
         for name in other.nodes
     }
-    there = [name for name in nodes if name not in gone]
-    if len(there) < 2:
-        there = list(nodes)
+    available = [name for name in nodes if name not in down]
+    if len(available) < 2:
+        available = list(nodes)
     if kind in _ON_NODES:
         # At least two nodes stay up, so that there is a link left to cut.
-        return fault._replace(nodes=_some(rng, there, min(len(nodes) // 2, len(there) - 2)))
+        return fault._replace(nodes=_some(rng, available, min(len(nodes) // 2, len(available) - 2)))
     if kind is FaultKind.PARTITION:
-        return fault._replace(nodes=_some(rng, there, len(there) - 1))
+        return fault._replace(nodes=_some(rng, available, len(available) - 1))
     if kind is FaultKind.TOPOLOGY:
         return fault
     if kind is FaultKind.CLOCK:
         offset_ms = rng.choice((-1, 1)) * round(10 ** rng.uniform(2, 8))
-        return fault._replace(nodes=(rng.choice(there),), offset_ms=offset_ms)
+        return fault._replace(nodes=(rng.choice(available),), offset_ms=offset_ms)
     if kind is FaultKind.DISK:
-        return _draw_disk(rng, fault, there, [one for one in before if one.harm])
-    slow = _some(rng, there, 2)
+        return _draw_disk(rng, fault, available, [other for other in before if other.harm])
+    endpoints = _some(rng, available, 2)
     if rng.random() < 0.5:
-        return fault._replace(nodes=slow, loss=round(rng.uniform(0.1, 0.9), 2))
-    return fault._replace(nodes=slow, delay_ms=rng.randint(20, 1000))
+        return fault._replace(nodes=endpoints, loss=round(rng.uniform(0.1, 0.9), 2))
+    return fault._replace(nodes=endpoints, delay_ms=rng.randint(20, 1000))
 
 
 def _draw_disk(
     rng: random.Random, fault: PlannedFault, there: Sequence[str], before: Sequence[PlannedFault]
 ) -> PlannedFault:
-    """Every kind comes once before any comes again; damage is always on the same disk."""
-    since = len(before) % len(DiskHarm)
-    known = {one.harm for one in before[len(before) - since :]}
-    harm = rng.choice([one for one in DiskHarm if one not in known])
-    damaged = [one.nodes for one in before if DiskHarm(one.harm).damages]
-    nodes = damaged[0] if harm.damages and damaged else (rng.choice(there),)
-    delay_ms = rng.randint(20, 500) if harm is DiskHarm.SLOW else 0
-    return fault._replace(nodes=nodes, harm=harm, delay_ms=delay_ms)
+    """Choose a disk fault, cycling through the kinds and confining corruption to one node."""
+    in_round = len(before) % len(DiskHarm)
+    used = {other.harm for other in before[len(before) - in_round :]}
+    kind = rng.choice([other for other in DiskHarm if other not in used])
+    corrupted = [other.nodes for other in before if DiskHarm(other.harm).damages]
+    nodes = corrupted[0] if kind.damages and corrupted else (rng.choice(there),)
+    delay_ms = rng.randint(20, 500) if kind is DiskHarm.SLOW else 0
+    return fault._replace(nodes=nodes, harm=kind, delay_ms=delay_ms)
 
 
 def _some(rng: random.Random, nodes: Sequence[str], most: int) -> tuple[str, ...]:

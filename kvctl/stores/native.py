@@ -1,4 +1,4 @@
-"""A cluster of kvctl as a target."""
+"""A kvctl cluster as a target."""
 
 from __future__ import annotations
 
@@ -18,30 +18,30 @@ from kvctl.stores.target import IF_QUORUMS_MEET, IN_THE_END, Course, Target
 from kvctl_node.config import ClusterConfig
 
 REQUEST_TIMEOUT_S = 2.0
-"""Short, so that a client does not wait long for a paused node."""
+"""A short timeout, so that a client does not wait long for a paused node."""
 ALWAYS = IN_THE_END | {Guarantee.SIBLINGS}
-"""Guarantees that hold with any quorum."""
+"""The guarantees that hold with any quorum settings."""
 
 
 class KvctlStore(Store):
-    """One client of the cluster."""
+    """One client of a kvctl cluster."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
 
     def read(self, key: str, *, node: str | None = None) -> Reading:
-        found = self._client.get(key, r=None if node is None else 1, via=node)
-        self.asked, self.answered = found.coordinator, tuple(found.replied)
-        return Reading(found.values, found.context)
+        result = self._client.get(key, r=None if node is None else 1, via=node)
+        self.asked, self.answered = result.coordinator, tuple(result.replied)
+        return Reading(result.values, result.context)
 
     def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
         blind = over is UNSEEN
         context = None if over is None or blind else over.context
         if value is None:
-            done = self._client.delete(key, context=context, blind=blind)
+            result = self._client.delete(key, context=context, blind=blind)
         else:
-            done = self._client.put(key, value, context=context, blind=blind)
-        self.asked, self.answered = done.coordinator, done.acked
+            result = self._client.put(key, value, context=context, blind=blind)
+        self.asked, self.answered = result.coordinator, result.acked
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         return (result.key for result in self._client.scan(prefix, keys_only=True))
@@ -51,7 +51,7 @@ class KvctlStore(Store):
 
 
 class KvctlCluster(Target):
-    """A running cluster. It is neither started nor stopped here."""
+    """A running kvctl cluster. The caller is responsible for creating and removing it."""
 
     keeps_siblings = True
     fault_kinds = frozenset(FaultKind)
@@ -78,9 +78,9 @@ class KvctlCluster(Target):
         self._cluster.timeout_s = timeout_s
         self._cluster.start()
         self._newcomers.send_away(timeout_s)
-        left_s = max(1.0, began_s + timeout_s - time.monotonic())
+        remaining_s = max(1.0, began_s + timeout_s - time.monotonic())
         try:
-            self._cluster.wait("converged", timeout_s=left_s)
+            self._cluster.wait("converged", timeout_s=remaining_s)
         except WaitTimeoutError as error:
             if others := self._cluster.faults():
                 raise UndecidedError(
@@ -90,14 +90,21 @@ class KvctlCluster(Target):
             raise
 
     def check_answers(self) -> None:
-        """Raises `ClusterUnreachableError` if no node runs, `UndecidedError` if one is stopped."""
+        """Check that the cluster is reachable and that no node is stopped.
+
+        Raise `ClusterUnreachableError` if no node is running, or `UndecidedError` if a node is
+        stopped.
+        """
         with self._cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
             client.describe()
         self._refuse_stopped()
 
     def _refuse_stopped(self) -> None:
-        """A node that somebody stopped is not ours to start, and what it holds cannot be judged."""
-        stopped = [one.id for one in self._cluster.status().nodes if one.state == STOPPED]
+        """Raise `UndecidedError` if a node was stopped outside this run.
+
+        The run must not start such a node, and cannot check the node's data while it is down.
+        """
+        stopped = [node.id for node in self._cluster.status().nodes if node.state == STOPPED]
         if stopped:
             raise UndecidedError(
                 f"the final reads require every node, but {', '.join(stopped)} "
@@ -107,14 +114,14 @@ class KvctlCluster(Target):
 
 
 def promises_of(config: ClusterConfig) -> frozenset[Guarantee]:
-    """The guarantees of a configuration, by the rules of `kvctl config explain`.
+    """Return the guarantees of a configuration, by the rules of `kvctl config explain`.
 
-    At the level `local`, R and W do not matter. While no node of its data center can answer, a
-    client goes on in another one, where its last writes may not have arrived.
+    At consistency level `local`, R and W do not matter: a client whose data center is down fails
+    over to another, which may not have received the client's latest writes.
     """
     if config.replicas and config.level == "local":
         return ALWAYS
-    holds = {one.name for one in explain(config.quorum).guarantees if one.holds}
+    holds = {guarantee.name for guarantee in explain(config.quorum).guarantees if guarantee.holds}
     if "read_your_writes" in holds:
         return ALWAYS | IF_QUORUMS_MEET
     return ALWAYS

@@ -1,11 +1,12 @@
-"""Injects the faults of a schedule into a cluster of kvctl, in the same way as the commands.
+"""Fault injection for a kvctl cluster, using the same mechanisms as the CLI commands.
 
-With the fault `topology` a server joins and leaves: partitions move to it and back. A server that
-is left at the end of the run leaves then.
+The `topology` fault bootstraps a temporary node and then decommissions it, so that token ranges
+stream to the node and back. Any temporary node that remains at the end of the run is decommissioned
+then.
 
-A wrong clock, a slow disk and a full disk are simulated inside the node. Damage is real: the
-process dies right after a commit, then one bit of its files is flipped, or the end of its log is
-cut off.
+Clock skew, a slow disk and a full disk are simulated inside the node. Corruption is real: the
+process crashes right after a commit, and then a bit in its files is flipped or its log is
+truncated.
 """
 
 from __future__ import annotations
@@ -26,35 +27,37 @@ from kvctl_node.errors import StoreError
 from kvctl_node.protocol.host_fault import AFTER_A_COMMIT, MACHINE_FAULT, MachineFault
 
 CHANGE_S = 30.0
-"""Time limit for a change of members to begin; after that, other faults have to end first."""
+"""The time limit for a membership change to start. After that, other faults must end first."""
 DIES_WITHIN_S = 2.0
-"""If the node commits nothing in this time, it is killed anyway."""
+"""The time to wait for a node to crash after a commit. It is killed if it commits nothing."""
 OPENS_WITHIN_S = 15.0
-"""In this time a node has opened its disk, or refused to."""
+"""The time for a restarted node to open its storage or reject it as corrupt."""
 LOOK_EVERY_S = 0.05
 MENDED_WITHIN_S = 15.0
-"""A node with a slow disk answers late, and on a busy machine too late for one question."""
+"""The time to retry clearing a fault, since a node with a slow disk can miss a request timeout."""
 
 
 def course_of(cluster: ClusterManager, fault: PlannedFault) -> Course:
-    """The course of any fault but `topology`. Raises `StoreError`."""
+    """Inject and then heal any fault except `topology`. Raise `StoreError` on failure."""
     match fault.kind:
         case FaultKind.PAUSE:
             paused = cluster.pause(*fault.nodes)
             yield 0
-            for node in cluster.running_pids().keys() & paused:  # damage kills its node
+            for node in (
+                cluster.running_pids().keys() & paused
+            ):  # A corruption fault kills its node.
                 cluster.resume(node)
             yield len(paused)
         case FaultKind.KILL | FaultKind.RESTART:
-            take_away = cluster.kill if fault.kind is FaultKind.KILL else cluster.stop
-            gone = take_away(*fault.nodes)
+            take_down = cluster.kill if fault.kind is FaultKind.KILL else cluster.stop
+            down = take_down(*fault.nodes)
             yield 0
-            cluster.start(*gone, wait=False)
-            yield len(gone)
+            cluster.start(*down, wait=False)
+            yield len(down)
         case FaultKind.PARTITION:
             injected = cluster.partition(fault.nodes)
             yield 0
-            yield sum(one.hits for one in cluster.heal(injected))
+            yield sum(healed.hits for healed in cluster.heal(injected))
         case FaultKind.LINK:
             injected = cluster.link(
                 *(f"{node}<>*" for node in fault.nodes),
@@ -63,7 +66,7 @@ def course_of(cluster: ClusterManager, fault: PlannedFault) -> Course:
                 jitter_ms=fault.delay_ms // 2,
             )
             yield 0
-            yield sum(one.hits for one in cluster.heal(injected))
+            yield sum(healed.hits for healed in cluster.heal(injected))
         case FaultKind.DISK if DiskHarm(fault.harm).damages:
             yield from _damage(cluster, fault)
         case _:
@@ -71,26 +74,26 @@ def course_of(cluster: ClusterManager, fault: PlannedFault) -> Course:
 
 
 class Newcomers:
-    """Servers that join a cluster for a while."""
+    """The nodes that `topology` faults add to a cluster and later decommission."""
 
     def __init__(self, members: Members) -> None:
         self._members = members
         self._here: list[str] = []
 
     def course(self) -> Course:
-        """A server joins, and leaves again. Raises `StoreError`."""
-        wanted = joining(self._members.config)
-        # Before `begin`: after a timeout the nodes may still decide to add them.
-        self._here += [spec.name for spec in wanted.joining]
-        moves = self._members.begin(wanted, timeout_s=CHANGE_S).moves
+        """Bootstrap a node, then start to decommission it. Raise `StoreError` on failure."""
+        change = joining(self._members.config)
+        # Record the names first, because the change may still be decided after `begin` times out.
+        self._here += [spec.name for spec in change.joining]
+        moves = self._members.begin(change, timeout_s=CHANGE_S).moves
         yield 0
-        with suppress(StoreError):  # some server is down; `send_away` comes later
+        with suppress(StoreError):  # A node is down; `decommission_all` runs later.
             self._members.see_through(timeout_s=CHANGE_S)
             moves += self._begin_leaving()
         yield moves
 
     def send_away(self, timeout_s: float) -> None:
-        """Remove all of them, and wait until they are gone. Raises `StoreError`."""
+        """Decommission all temporary nodes synchronously. Raise `StoreError` on failure."""
         if self._here:
             self._members.see_through(timeout_s=timeout_s)
             if self._begin_leaving():
@@ -98,26 +101,26 @@ class Newcomers:
             self._here.clear()
 
     def _begin_leaving(self) -> int:
-        """Begin to remove them. Returns the number of replicas that move; 0 if none is left."""
+        """Start to decommission the nodes. Return the number of replicas to move, or 0 if none."""
         config = self._members.config
-        there = [spec.name for spec in config.nodes if spec.name in self._here]
-        if not there:
+        present = [spec.name for spec in config.nodes if spec.name in self._here]
+        if not present:
             return 0
-        return self._members.begin(leaving(config, there), timeout_s=CHANGE_S).moves
+        return self._members.begin(leaving(config, present), timeout_s=CHANGE_S).moves
 
 
-# ------------------------------------------------------------------ the machine under a node
+# ------------------------------------------------------------------ host faults
 
 
 def _simulate(cluster: ClusterManager, fault: PlannedFault) -> Course:
-    """A wrong clock, a slow or a full disk."""
+    """Inject and then heal clock skew, a slow disk or a full disk."""
     [node] = fault.nodes
-    wanted = MachineFault(
+    host_fault = MachineFault(
         clock_offset_ms=fault.offset_ms,
         commit_delay_ms=fault.delay_ms,
         disk_full=fault.harm == DiskHarm.FULL,
     )
-    _set(cluster, node, wanted)
+    _set(cluster, node, host_fault)
     yield 0
     hits = 0
     for _ in looks(MENDED_WITHIN_S, every_s=LOOK_EVERY_S):
@@ -126,46 +129,47 @@ def _simulate(cluster: ClusterManager, fault: PlannedFault) -> Course:
         except ClusterUnreachableError:
             if node in cluster.running_pids():
                 continue
-            break  # another fault stopped the node, and with it this fault
+            break  # Another fault stopped the node, which also cleared this fault.
         hits = 1 if fault.kind is FaultKind.CLOCK else hits
         break
     yield hits
 
 
 def _set(cluster: ClusterManager, node: str, fault: MachineFault) -> int:
-    """Set a fault. Returns the hits of the previous one."""
+    """Replace the node's host fault, and return the hits of the previous one."""
     with cluster.asking() as nodes:
         return nodes.ask_one(node, MACHINE_FAULT, fault).hits
 
 
 def _damage(cluster: ClusterManager, fault: PlannedFault) -> Course:
     [node] = fault.nodes
-    with suppress(ClusterUnreachableError):  # a busy node dies in the turn that would answer
+    with suppress(ClusterUnreachableError):  # A busy node can crash before it replies.
         _set(cluster, node, MachineFault(dies_at=AFTER_A_COMMIT))
     for _ in looks(DIES_WITHIN_S, every_s=LOOK_EVERY_S):
         if not cluster.status().node(node).pid:
             break
     cluster.kill(node)
-    damage = flip_bit if fault.harm == DiskHarm.BIT else cut_tail
-    hits = damage(cluster.directory.node(node), fault.id)
+    corrupt = flip_bit if fault.harm == DiskHarm.BIT else cut_tail
+    hits = corrupt(cluster.directory.node(node), fault.id)
     yield 0
-    # It serves when other owners have vouched for its copies, and those may be down until later.
+    # Do not wait: the node serves only after other replicas have verified its data, and they may be
+    # down until later.
     cluster.start(node, wait=False)
     for _ in looks(OPENS_WITHIN_S, every_s=LOOK_EVERY_S):
-        found = cluster.status().node(node)
-        if not found.pid:
-            # The node refuses to start from this disk, so it gets a new one.
+        status = cluster.status().node(node)
+        if not status.pid:
+            # The node cannot start from the corrupt disk, so replace the disk.
             cluster.wipe(node)
             cluster.start(node, wait=False)
-        if not found.pid or found.snapshot is not None:
+        if not status.pid or status.snapshot is not None:
             break
     yield hits
 
 
 def flip_bit(home: Path, choice: int) -> int:
-    """Flip a bit in the middle of a node's newest table, or of its log if there is none yet.
+    """Flip a bit in the middle of a node's newest SSTable, or of its log if it has no SSTable.
 
-    `choice`: which bit. Returns the number of flipped bits; 0 if there is neither.
+    `choice` selects the bit within the byte. Return 1, or 0 if there is nothing to corrupt.
     """
     tables = sorted((home / "sstables").glob("*.sqlite"), key=lambda path: path.stat().st_mtime)
     path = tables[-1] if tables else _log_of(home)
@@ -178,9 +182,9 @@ def flip_bit(home: Path, choice: int) -> int:
 
 
 def cut_tail(home: Path, choice: int) -> int:
-    """Cut off the end of a node's log, like a disk that confirmed writes and then lost them.
+    """Truncate a node's log, like a disk that acknowledged writes and then lost them.
 
-    `choice`: how much, from a tenth to a half. Returns 1, or 0 if there is no log.
+    `choice` selects the amount, from a tenth to a half. Return 1, or 0 if there is no log.
     """
     path = _log_of(home)
     size = path.stat().st_size if path.exists() else 0
@@ -190,5 +194,5 @@ def cut_tail(home: Path, choice: int) -> int:
 
 
 def _log_of(home: Path) -> Path:
-    """SQLite's write-ahead log, which a process leaves behind if it is killed, not if it stops."""
+    """Return SQLite's write-ahead log, which survives a crash but not a clean stop."""
     return home / f"{DATABASE_FILE}-wal"

@@ -1,7 +1,7 @@
-"""Injects faults into the servers of another store, if they run on this machine as this user.
+"""Fault injection for external servers that run on this host as the current user.
 
-A server is found by its address. A killed server is started again with its old command line,
-directory and environment, unless something else has restarted it already.
+A server's process is found by its listening address. A killed server is restarted with its original
+command line, working directory and environment, unless something else has already restarted it.
 """
 
 from __future__ import annotations
@@ -30,43 +30,46 @@ from kvctl.stores.url import split_server
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 STOP_S = 10.0
-"""A server that has not stopped after this time is killed."""
+"""The time that a server gets to shut down before it is killed."""
 START_S = 120.0
-"""A restarted server that does not listen after this time has failed."""
+"""The time that a restarted server gets to start listening."""
 LOOK_EVERY_S = 0.05
 SETTLE_EVERY_S = 0.1
 
 
 class LocalServers(Target):
-    """Servers of a store without siblings; `nodes` are HOST:PORT."""
+    """The base class for external stores, which keep no siblings. `nodes` are HOST:PORT."""
 
     keeps_siblings = False
     fault_kinds = frozenset({FaultKind.KILL, FaultKind.PAUSE, FaultKind.RESTART})
 
     @abstractmethod
     def missing(self) -> str:
-        """Why the servers have not settled, as a clause; "" if they have.
+        """Return a clause that explains why the servers have not converged, or "" if they have.
 
-        Raises `StoreError` if one does not answer. Servers that were killed here run again, so
-        something else has ended it.
+        Raise `StoreError` if a server does not respond. The run restarts every server that it
+        kills, so such a failure has an outside cause.
         """
 
     def settle(self, timeout_s: float) -> None:
         failure: StoreError | None = None
         for _ in looks(timeout_s, every_s=SETTLE_EVERY_S):
             try:
-                missing = self.missing()
+                blocker = self.missing()
             except StoreError as error:
                 failure = error
                 continue
-            if not missing:
+            if not blocker:
                 return
-            failure = WaitTimeoutError(f"timed out after {timeout_s:g} s: {missing}")
+            failure = WaitTimeoutError(f"timed out after {timeout_s:g} s: {blocker}")
         if failure is not None:
             raise failure
 
     def course_of(self, fault: PlannedFault) -> Course:
-        """Kill, pause or stop servers. Raises `InvalidRequestError` if one is not found."""
+        """Kill, pause or stop servers, then restore them.
+
+        Raise `InvalidRequestError` if a server's process cannot be found.
+        """
         servers = {node: _listening(node) for node in fault.nodes}
         if fault.kind is FaultKind.PAUSE:
             for process in servers.values():
@@ -76,7 +79,7 @@ class LocalServers(Target):
                 process.resume()
             yield len(servers)
             return
-        start_again = {node: _starter_of(process) for node, process in servers.items()}
+        restarters = {node: _starter_of(process) for node, process in servers.items()}
         identities = [
             ProcessIdentity(process.pid, start_time_s(process.pid), arguments_of(process)[0])
             for process in servers.values()
@@ -86,12 +89,12 @@ class LocalServers(Target):
         else:
             end_processes(identities, grace_s=STOP_S)
         yield 0
-        for node, start in start_again.items():
+        for node, start in restarters.items():
             if _found(node) is None:
                 start()
-        for node in start_again:
+        for node in restarters:
             _wait_listening(node)
-        yield len(start_again)
+        yield len(restarters)
 
 
 def _found(node: str) -> psutil.Process | None:
@@ -119,10 +122,13 @@ def _wait_listening(node: str) -> None:
 
 
 def _starter_of(process: psutil.Process) -> Callable[[], object]:
-    """Starts it again. Raises `InvalidRequestError` if it is unknown how."""
-    words = arguments_of(process)
-    first, others = words[0] if words else "", words[1:]
-    if not words or (" " in first and not any(others) and not Path(first).exists()):
+    """Return a function that restarts `process`.
+
+    Raise `InvalidRequestError` if the original command line cannot be recovered.
+    """
+    argv = arguments_of(process)
+    first, others = argv[0] if argv else "", argv[1:]
+    if not argv or (" " in first and not any(others) and not Path(first).exists()):
         raise InvalidRequestError(
             f"cannot read the original command line of {first.strip() or process.name()}, so "
             "kvctl could not restart it after a fault",
@@ -130,8 +136,8 @@ def _starter_of(process: psutil.Process) -> Callable[[], object]:
         )
     return partial(
         subprocess.Popen,
-        words,
-        executable=process.exe(),  # the first word may change what the program does
+        argv,
+        executable=process.exe(),  # Programs may behave differently depending on argv[0].
         cwd=process.cwd(),
         env=process.environ(),
         stdin=subprocess.DEVNULL,

@@ -1,7 +1,7 @@
 """A Redis or Valkey server or cluster as a target: `redis://HOST:PORT[,HOST:PORT...][/DATABASE]`.
 
-It uses redis-py (the extra `kvctl[targets]`) without retries: a repeated write may arrive after
-another client's write, and nothing would show that it was applied twice.
+The driver uses redis-py, from the `kvctl[targets]` extra, with retries disabled. A retried write
+could arrive after another client's write, and the history would not show that it was applied twice.
 """
 
 from __future__ import annotations
@@ -33,42 +33,42 @@ from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 REQUEST_TIMEOUT_S = 1.0
 FAILURES = (RedisError, RedisClusterException, OSError)
-"""What the library raises. The errors of its client for clusters have a family of their own."""
+"""The exceptions that redis-py raises. Its cluster client has a separate exception hierarchy."""
 WRITE_IF_UNCHANGED = """
 local there = redis.call('GET', KEYS[1])
 if (there or '') ~= ARGV[1] then return 0 end
 if ARGV[2] == '' then redis.call('DEL', KEYS[1]) else redis.call('SET', KEYS[1], ARGV[2]) end
 return 1
 """
-"""A script that runs atomically. An empty text means no value; workloads never write one."""
+"""An atomic compare-and-set script. An empty string means no value; workloads never write one."""
 
 
 class RedisServers(LocalServers):
-    """One server, or all servers of a cluster."""
+    """A standalone Redis server, or all servers of a Redis cluster."""
 
     promised = IN_THE_END
 
     def __init__(self, url: StoreUrl) -> None:
-        """Raises `UnavailableError`."""
+        """Discover the servers. Raise `UnavailableError` if the first one does not respond."""
         first = url.servers[0]
         try:
             with client_of(first, url) as client:
                 self._is_cluster = bool(client.info("cluster")["cluster_enabled"])
-                known = client.cluster("NODES") if self._is_cluster else {}
+                members = client.cluster("NODES") if self._is_cluster else {}
         except FAILURES as error:
             raise unavailable(f"{first} is unavailable", error) from error
-        self.nodes = tuple(sorted(_places(known, first))) or url.servers
+        self.nodes = tuple(sorted(_places(members, first))) or url.servers
         self._url = url._replace(servers=self.nodes)
 
     def open_store(self) -> Store:
         return RedisStore(self._url, is_cluster=self._is_cluster)
 
     def missing(self) -> str:
-        """Settled: every server answers, and each replica follows its master."""
+        """Check that every server responds and that each replica is connected to its master."""
         return next(filter(None, [self._missing_at(node) for node in self.nodes]), "")
 
     def _missing_at(self, server: str) -> str:
-        """Why one server is not settled; "" if it is. Raises `UnavailableError`."""
+        """Return why `server` has not converged, or "" if it has. Raise `UnavailableError`."""
         try:
             with client_of(server, self._url) as client:
                 role = client.info("replication")
@@ -83,25 +83,25 @@ class RedisServers(LocalServers):
 
 
 def _places(known: dict[str, dict[str, str]], asked: str) -> list[str]:
-    """HOST:PORT of each member, as `CLUSTER NODES` of the server that was asked has them.
+    """Return the HOST:PORT of each member in the `CLUSTER NODES` reply from `queried`.
 
-    A server that never met another one does not know its own address, and one that has left may
-    still be listed without one.
+    A server that has never met another does not know its own address, and a server that has left
+    may still be listed without an address.
     """
-    places = []
+    addresses = []
     for name, member in known.items():
         host, _, port = name.partition("@")[0].rpartition(":")
         if "noaddr" not in member["flags"]:
-            places.append(f"{host or asked.rpartition(':')[0]}:{port}")
-    return places
+            addresses.append(f"{host or asked.rpartition(':')[0]}:{port}")
+    return addresses
 
 
 class NoValueError(StoreError):
-    """The key has something else than a value, such as a list."""
+    """The key holds a type other than a string, such as a list."""
 
 
 class RedisStore(Store):
-    """One client. A value identifies what was read, because each value is written once."""
+    """One client. Workloads write each value once, so a value serves as its own context."""
 
     def __init__(self, url: StoreUrl, *, is_cluster: bool) -> None:
         self._url = url
@@ -137,7 +137,7 @@ class RedisStore(Store):
         try:
             client = connected(self._url, is_cluster=self._is_cluster)
             with client:
-                # A key may come twice while the server grows.
+                # SCAN can return a key twice while the server rehashes.
                 yield from dict.fromkeys(client.scan_iter(pattern, count=1000))
         except FAILURES as error:
             raise unavailable("cannot list keys", error) from error
@@ -147,64 +147,65 @@ class RedisStore(Store):
             self._client.close()
             self._client = None
 
-    def _ask(self, *words: Any, writes: bool) -> Any:
+    def _ask(self, *arguments: Any, writes: bool) -> Any:
         try:
             if self._client is None:
                 self._client = connected(self._url, is_cluster=self._is_cluster)
         except FAILURES as error:
             raise unavailable("cannot connect to any server", error) from error
         try:
-            return self._client.execute_command(*words)
+            return self._client.execute_command(*arguments)
         except FAILURES as error:
             if not isinstance(error, ResponseError):
-                self.close()  # a new client asks again which server has which keys
+                self.close()  # A new client fetches the slot map again.
             if str(error).startswith("WRONGTYPE"):
-                raise NoValueError(f"key {words[1]} does not hold a string value") from error
+                raise NoValueError(f"key {arguments[1]} does not hold a string value") from error
             if writes and is_open(error):
                 raise IndeterminateError(str(error)) from error
             raise unavailable("request failed", error) from error
 
 
 def is_open(error: BaseException) -> bool:
-    """Whether a command that failed so may have been carried out.
+    """Return whether a command that failed with `error` may have been applied.
 
-    It was not if it was never sent to its end, or if the server said why it refuses it. The client
-    for clusters looks for other servers after a failure, and what it meets there hides the first.
+    It was not applied if it was never sent in full or if the server rejected it. The cluster client
+    tries other servers after a failure, and their errors mask the original, so the exception chain
+    is searched.
     """
     if isinstance(error, RedisClusterException):
-        hidden = error.__cause__ or error.__context__
-        while hidden is not None and not is_open(hidden):
-            hidden = hidden.__cause__ or hidden.__context__
-        return hidden is not None
+        cause = error.__cause__ or error.__context__
+        while cause is not None and not is_open(cause):
+            cause = cause.__cause__ or cause.__context__
+        return cause is not None
     if not isinstance(error, ConnectionError | TimeoutError):
-        return str(error).startswith("INDETERMINATE ")  # so says the gateway of a cluster of kvctl
+        return str(error).startswith("INDETERMINATE ")  # kvctl's Redis gateway uses this prefix.
     if isinstance(error, AuthenticationError | BusyLoadingError | MaxConnectionsError):
         return False
     return not _UNSENT.search(str(error))
 
 
 _UNSENT = re.compile(r"connecting to|writing to socket|max number of clients reached")
-"""In the messages of failures before the end of a command was sent."""
+"""Matches the messages of failures that occur before a command has been sent in full."""
 
 
 def unavailable(what: str, error: BaseException) -> UnavailableError:
-    """The error for something that was definitely not done."""
+    """Return the error for a request that was definitely not applied."""
     needs_login = isinstance(error, AuthenticationError) or "Authentication required" in str(error)
     return UnavailableError(f"{what}: {error}", hint=LOGIN_HINT if needs_login else "")
 
 
 def connected(url: StoreUrl, *, is_cluster: bool) -> Redis | RedisCluster:
-    """A client without retries. Raises one of `FAILURES`."""
+    """Return a standalone or cluster client without retries. Raise one of `DRIVER_ERRORS`."""
     if not is_cluster:
         return client_of(url.servers[0], url)
-    node: Any = ClusterNode  # untyped in the library
+    node: Any = ClusterNode  # The library has no type for this.
     return RedisCluster(
         startup_nodes=[node(*split_server(server)) for server in url.servers], **_options(url)
     )
 
 
 def client_of(server: str, url: StoreUrl) -> Redis:
-    """A client of one server, which it connects to with its first command."""
+    """Return a client for one server. It connects on its first command."""
     host, port = split_server(server)
     return Redis(host, port, db=int(url.database or 0), **_options(url))
 

@@ -1,4 +1,4 @@
-"""The target that a URL names."""
+"""Selection of the driver for a store URL."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ from kvctl_node.errors import InvalidRequestError
 
 
 def target_at(text: str, asked: Asked = USUAL) -> Target:
-    """Raises `InvalidRequestError` on an invalid URL, or if the store cannot do what is asked, and
-    `UnavailableError` if no server answers.
+    """Connect to the store at the URL `text`.
+
+    Raise `InvalidRequestError` if the URL is invalid, the driver is not installed, or the store
+    does not support `options`. Raise `UnavailableError` if no server responds.
     """
     url = parse_url(text)
     if url.scheme != "cassandra" and asked._replace(timeout_s=None) != USUAL:

@@ -1,4 +1,4 @@
-"""A running system under test."""
+"""The `Target` interface: a running system under test."""
 
 from __future__ import annotations
 
@@ -12,54 +12,57 @@ from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl_node.config import QuorumConfig
 
 Course = Iterator[int]
-"""The course of one fault, told like a fixture of pytest: it breaks something and yields 0. Asked
-again, it mends that, and yields its hits: how many messages or processes were affected."""
+"""A generator that manages one fault, much like a pytest fixture.
+
+The first `next` injects the fault and yields 0. The second heals the fault and yields its hits: the
+number of messages or processes that it affected.
+"""
 
 
 IN_THE_END = frozenset(
     {Guarantee.DURABILITY, Guarantee.REFUSALS, Guarantee.DELETES, Guarantee.CONVERGENCE}
 )
-"""What every store promises that copies its data."""
+"""The guarantees that are expected of every replicated store."""
 IF_QUORUMS_MEET = frozenset({Guarantee.RECENCY, Guarantee.READ_YOUR_WRITES})
-"""What is promised besides where R + W > N."""
+"""The additional guarantees that hold if R + W > N."""
 
 
 class Asked(NamedTuple):
-    """What a user asks of all requests, for stores whose clients choose; None: what is usual."""
+    """Settings for all requests to a store with tunable consistency. None selects the default."""
 
     r: int | None = None
     w: int | None = None
     level: str | None = None
-    """local, quorum or each."""
+    """The consistency level: local, quorum or each."""
     dc: str | None = None
-    """The data center of the client."""
+    """The client's data center."""
     timeout_s: float | None = None
-    """How long a request may take. Stores whose clients do not choose have a time of their own."""
+    """The request timeout. Stores without tunable consistency use a fixed timeout instead."""
 
 
 USUAL = Asked()
 
 
 class Target(ABC):
-    """The servers that clients use, and their possible faults."""
+    """A running store, with its nodes, its guarantees and the faults that it supports."""
 
     nodes: tuple[str, ...]
-    """The servers, by name."""
+    """The names of the nodes."""
     readers: tuple[str | None, ...] = (None,)
-    """Servers for the final reads, each read alone; None: a normal read."""
+    """The nodes that each get a final read of every key. None represents an ordinary read."""
     promised: frozenset[Guarantee]
-    """The guarantees that decide the verdict, unless others are demanded."""
+    """The guarantees that determine the verdict, unless the user requires others."""
     keeps_siblings: bool
     fault_kinds: frozenset[FaultKind]
-    """The possible faults."""
+    """The supported kinds of fault."""
     requests_per_store = 1
-    """How many requests a store can have under way."""
+    """The number of requests that one `Store` can have in flight."""
     quorum = QuorumConfig(1, 1, 1, "strict")
-    """What its clients wait for. One of one: a read returns the writes acknowledged before it."""
+    """The clients' quorum. The default, 1 of 1, means that reads see acknowledged writes."""
 
     @abstractmethod
     def open_store(self) -> Store:
-        """A connection for one client."""
+        """Return a new connection for one client."""
 
     def open_cleanup_store(self) -> Store:
         """Return a connection for deleting the keys of a finished run."""
@@ -68,29 +71,32 @@ class Target(ABC):
     def divergent_keys(self, keys: Sequence[str]) -> Sequence[str]:
         """Return the keys whose replicas differ, if the final reads cannot reveal that.
 
-        A run calls this after `settle` and before the final reads, which may repair the replicas.
-        Raise `StoreError` if the replicas cannot be compared.
+        A run calls this after `wait_for_convergence` and before the final reads, which may repair
+        the replicas. Raise `StoreError` if the replicas cannot be compared.
         """
         return ()
 
     def missing_definition(self) -> Sequence[str]:
-        """The statements that `define` would carry out; () if records can be stored."""
+        """Return the statements that `create_schema` would execute, or () if none are needed."""
         return ()
 
     def define(self) -> None:  # noqa: B027 - most stores need nothing
-        """Make what is missing to store records, such as a table. Raises `StoreError`."""
+        """Create any missing keyspace or table for records. Raise `StoreError` on failure."""
 
     def close(self) -> None:  # noqa: B027 - most share nothing
-        """Close what its stores share; idempotent."""
+        """Close the resources that the target's stores share. Calling this again has no effect."""
 
     @abstractmethod
     def course_of(self, fault: PlannedFault) -> Course:
-        """Its beginning raises `StoreError` if that fails; then there is no fault."""
+        """Return a generator that injects and then heals `fault`.
+
+        If injection fails, the first `next` raises `StoreError` and no fault is active.
+        """
 
     @abstractmethod
     def settle(self, timeout_s: float) -> None:
-        """Restore every server, and wait until all replicas agree.
+        """Restore every node, and wait until all replicas agree.
 
-        Raises `WaitTimeoutError` or `NodeStartError` if they do not, and any other `StoreError` if
-        something outside the run broke or ended the store.
+        Raise `WaitTimeoutError` or `NodeStartError` if they do not, and any other `StoreError` if
+        something outside the run broke or stopped the store.
         """

@@ -1,4 +1,4 @@
-"""What the URL of a store says:
+"""Parsing and redaction of store URLs.
 
     redis://[[USER][:PASSWORD]@]HOST:PORT[,HOST:PORT...][/DATABASE]
     etcd://[USER:PASSWORD@]HOST:PORT[,HOST:PORT...]
@@ -6,8 +6,8 @@
 
 An IPv6 address is written in brackets: `cassandra://[::1]:9042`.
 
-A password is used and never shown: what is printed or written down has the URL without it. Where it
-is missing, it is taken from where the stores' own clients have it.
+The password is removed before a URL is printed or saved. If the URL has no password, it is read
+from the store's environment variable, such as `REDISCLI_AUTH`.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ from kvctl_node.errors import InvalidRequestError
 
 
 class _Scheme(NamedTuple):
-    """What the URLs of one store may say."""
+    """The rules for the URLs of one kind of store."""
 
     password_variable: str
-    """Where a password is taken from that the URL does not have."""
+    """The environment variable that supplies the password if the URL has none."""
     database: str = ""
-    """A pattern for the names of databases."""
+    """A regular expression for valid database names."""
     usual_port: str = ""
-    """For servers without one; "" if each needs its own."""
+    """The port for servers that omit it, or "" if a port is required."""
     hides_password: bool = False
-    """Whether a password in the URL is refused: others can list command lines."""
+    """Whether to reject a password in the URL, because other users can read command lines."""
 
 
 _SCHEMES = {
@@ -46,23 +46,23 @@ LOGIN_HINT = (
 
 
 class StoreUrl(NamedTuple):
-    """What a URL says."""
+    """A parsed store URL."""
 
     scheme: str
     servers: tuple[str, ...]
-    """HOST:PORT each."""
+    """The servers, each as HOST:PORT."""
     user: str = ""
     password: str = ""
     database: str = ""
-    """A number of Redis, a keyspace of Cassandra; etcd has one database."""
+    """The Redis database number or Cassandra keyspace. etcd has only one database."""
 
 
 def parse_url(text: str) -> StoreUrl:
-    """Raises `InvalidRequestError`."""
+    """Parse a store URL. Raise `InvalidRequestError` if it is invalid."""
     name, _, rest = text.partition("://")
-    login, _, places = rest.rpartition("@")
+    login, _, addresses = rest.rpartition("@")
     user, _, password = login.partition(":")
-    servers = [part.strip() for part in places.split(",") if part.strip("/ ")]
+    servers = [part.strip() for part in addresses.split(",") if part.strip("/ ")]
     database = ""
     if servers:
         servers[-1], _, database = servers[-1].partition("/")
@@ -98,7 +98,7 @@ def parse_url(text: str) -> StoreUrl:
 
 
 def without_password(text: str) -> str:
-    """A URL as it may be shown; also one that names no store."""
+    """Return the URL with any password removed. The URL does not have to be valid."""
     return re.sub(r"(//[^:@/]*):.*@", r"\1@", text, flags=re.DOTALL).replace("//@", "//")
 
 

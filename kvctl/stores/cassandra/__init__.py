@@ -1,14 +1,14 @@
-"""Apache Cassandra, and ScyllaDB, which speaks the same protocol, as a target.
+"""The driver for Apache Cassandra and for ScyllaDB, which uses the same protocol.
 
     cassandra://[USER@]HOST[,HOST...][:PORT][/KEYSPACE]
 
-It uses the driver of the Cassandra project (the extra `kvctl[targets]`).
+It is built on the Cassandra project's Python driver, from the `kvctl[targets]` extra.
 
-* `servers`: `CassandraServers`, the target: its levels, its faults, when it has settled.
+* `target`: `CassandraTarget`, with its consistency levels, faults and convergence test.
 * `schema`: the keyspace and table, and the statements that create them.
-* `store`: `CassandraStore`: reads and writes, many at once, each write with a time of its own.
+* `store`: `CassandraStore`, which runs concurrent reads and writes with client timestamps.
 * `paging`: table scans in pages that fit in a server's memory.
 * `replicas`: compares the replicas of a key.
-* `connection`: the driver's session, and what a failed request says about the data.
-* `login`: user, password and TLS, from where `cqlsh` has them.
+* `connection`: the driver session, and the translation of driver errors.
+* `auth`: credentials and TLS settings, read from the same files as `cqlsh`.
 """

@@ -40,7 +40,9 @@ def login(url: StoreUrl) -> tuple[str, str] | None:
     user = url.user or os.environ.get("CASSANDRA_USERNAME", "")
     if user and url.password:
         return user, url.password
-    stored = [(one.get("username", ""), one.get("password", "")) for one in _login_sections()]
+    stored = [
+        (section.get("username", ""), section.get("password", "")) for section in _login_sections()
+    ]
     user = user or next((name for name, _ in stored if name), "")
     if not user:
         return None
@@ -65,15 +67,15 @@ def _login_sections() -> list[SectionProxy]:
 def tls(url: StoreUrl) -> ssl.SSLContext | None:
     """Return the TLS context, or None if TLS is off. Raise `InvalidRequestError`."""
     path = _cqlshrc_path()
-    kept = _read(path)
+    cqlshrc = _read(path)
     authority = os.environ.get("SSL_CERTFILE", "")
     try:
-        if not authority and not kept.getboolean("connection", "ssl", fallback=False):
+        if not authority and not cqlshrc.getboolean("connection", "ssl", fallback=False):
             return None
-        validates = kept.getboolean("ssl", "validate", fallback=True)
+        validates = cqlshrc.getboolean("ssl", "validate", fallback=True)
     except ValueError as error:
         raise InvalidRequestError(f"{path} is malformed: {error}") from error
-    trusted = [authority] if authority else _certfiles(kept, url)
+    trusted = [authority] if authority else _certfiles(cqlshrc, url)
     validates = os.environ.get("SSL_VALIDATE", str(validates)).lower() != "false"
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -83,14 +85,14 @@ def tls(url: StoreUrl) -> ssl.SSLContext | None:
             "TLS requires a CA certificate to verify the servers",
             hint=f"set certfile in the [ssl] section of {path}, or set SSL_CERTFILE",
         )
-    certificate = kept.get("ssl", "usercert", fallback="")
+    certificate = cqlshrc.get("ssl", "usercert", fallback="")
     try:
         for certfile in trusted:
             context.load_verify_locations(_expanded(certfile))
         if certificate:
-            key = kept.get("ssl", "userkey", fallback="") or certificate
+            key = cqlshrc.get("ssl", "userkey", fallback="") or certificate
             context.load_cert_chain(_expanded(certificate), _expanded(key))
-    except OSError as error:  # SSLError is one, too
+    except OSError as error:  # This includes `SSLError`.
         raise InvalidRequestError(f"cannot load a TLS certificate: {error}") from error
     return context
 
@@ -112,11 +114,11 @@ def _expanded(path: str) -> Path:
 
 
 def _read(path: Path) -> ConfigParser:
-    """A file of `cqlsh`; empty if there is none."""
-    kept = ConfigParser(interpolation=None)
+    """Parse a `cqlsh` configuration file. A missing file yields an empty configuration."""
+    config = ConfigParser(interpolation=None)
     try:
-        kept.read(path, encoding="utf-8")
+        config.read(path, encoding="utf-8")
     except (ConfigParserError, UnicodeDecodeError):
-        # `from None`: the error has the line, which may be a password.
+        # Drop the cause, because it quotes the offending line, which may contain a password.
         raise InvalidRequestError(f"{path} is malformed") from None
-    return kept
+    return config

@@ -1,6 +1,7 @@
-"""The driver's session with the servers, which all stores of a target share, and its failures.
+"""The driver session, which all stores of a target share, and the translation of its errors.
 
-Opening one takes longer than a thousand requests, and it carries as many as are wanted.
+Opening a session takes longer than a thousand requests, and one session supports any number of
+concurrent requests.
 
 The driver's client timeout bypasses the retry policy, so only speculative execution gets a request
 past a coordinator that hangs. Writes carry a client timestamp, which makes a duplicate harmless.
@@ -53,7 +54,7 @@ from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreErro
 
 CONNECT_TIMEOUT_S = 10.0
 REQUEST_TIMEOUT_S = 10.0
-"""Longer than the servers' own limits, so that they can say what became of a write."""
+"""A timeout longer than the servers' own, so that they can report the outcome of a write."""
 SCHEMA_TIMEOUT_S = 60.0
 RECONNECT_S = 1.0
 SPECULATION_DELAY_S = 0.5
@@ -62,29 +63,33 @@ SPECULATIVE_EXECUTIONS = 2
 DRIVER_ERRORS = (NoHostAvailable, DriverException, ErrorMessage, ConnectionException)
 """The exceptions of a failed request, which have no common base class."""
 
-logging.getLogger("cassandra").addHandler(logging.NullHandler())  # what matters is an error here
+logging.getLogger("cassandra").addHandler(logging.NullHandler())  # Failures surface as exceptions.
 
 
 def connected(url: StoreUrl, asked: Asked) -> Session:
-    """A session; its `cluster` is closed with it. Raises `UnavailableError`."""
+    """Connect and return a session. Shut down its `cluster` to close it.
+
+    Raise `UnavailableError` if connecting fails, or `InvalidRequestError` for an unknown data
+    center.
+    """
     cluster = _cluster(url, asked)
     try:
         return cluster.connect()
     except (*DRIVER_ERRORS, OSError) as error:
         cluster.shutdown()
-        centers = {host.datacenter for host in cluster.metadata.all_hosts()} - {None}
-        if asked.dc and centers and asked.dc not in centers:
-            there = ", ".join(sorted(centers))
+        dcs = {host.datacenter for host in cluster.metadata.all_hosts()} - {None}
+        if asked.dc and dcs and asked.dc not in dcs:
+            choices = ", ".join(sorted(dcs))
             raise InvalidRequestError(
-                f"unknown data center {asked.dc!r}", hint=f"choose one of: {there}"
+                f"unknown data center {asked.dc!r}", hint=f"choose one of: {choices}"
             ) from error
         raise unreachable(error) from error
 
 
 def _cluster(url: StoreUrl, asked: Asked) -> Cluster:
-    """The servers as the driver knows them before it connects."""
-    known = login(url)
-    places = [split_server(server) for server in url.servers]
+    """Return a configured driver `Cluster` that is not connected yet."""
+    credentials = login(url)
+    addresses = [split_server(server) for server in url.servers]
     timeout_s = asked.timeout_s or REQUEST_TIMEOUT_S
     profile = ExecutionProfile(
         load_balancing_policy=any_replica(asked.dc or ""),
@@ -98,9 +103,9 @@ def _cluster(url: StoreUrl, asked: Asked) -> Cluster:
     )
     try:
         return Cluster(
-            places,
-            port=places[0][1],
-            auth_provider=PlainTextAuthProvider(*known) if known else None,
+            addresses,
+            port=addresses[0][1],
+            auth_provider=PlainTextAuthProvider(*credentials) if credentials else None,
             ssl_context=tls(url),
             connect_timeout=CONNECT_TIMEOUT_S,
             control_connection_timeout=CONNECT_TIMEOUT_S,
@@ -108,7 +113,7 @@ def _cluster(url: StoreUrl, asked: Asked) -> Cluster:
             execution_profiles={EXEC_PROFILE_DEFAULT: profile},
         )
     except UnresolvableContactPoints as error:
-        hosts = ", ".join(host for host, _ in places)
+        hosts = ", ".join(host for host, _ in addresses)
         raise UnavailableError(f"cannot resolve {hosts}") from error
 
 
@@ -137,7 +142,7 @@ def any_replica(dc: str) -> RandomReplicaPolicy:
 
 
 def carry_out(session: Session, statements: Sequence[str]) -> None:
-    """Change the schema, and wait until all servers know it. Raises `StoreError`."""
+    """Execute schema changes and wait for schema agreement. Raise `StoreError` on failure."""
     for statement in statements:
         future: Any = session.execute_async(statement, timeout=SCHEMA_TIMEOUT_S)
         answer_of(future, writes=True)
@@ -149,7 +154,7 @@ def carry_out(session: Session, statements: Sequence[str]) -> None:
 
 
 def answer_of(future: Any, *, writes: bool) -> Any:
-    """Raises `StoreError`."""
+    """Return the result of a driver future, translating a failure into a `StoreError`."""
     try:
         return future.result()
     except DRIVER_ERRORS as error:
@@ -164,18 +169,18 @@ _NOTHING_DONE = (OverloadedErrorMessage, IsBootstrappingErrorMessage)
 
 
 class OnAnotherServer(RetryPolicy):  # type: ignore[misc]  # the driver has no types
-    """Repeats a request once after a time-out, and on every server after a lost connection."""
+    """Retry on the next host: once after a timeout, and on every host after a connection error."""
 
-    def on_read_timeout(self, *_: Any, retry_num: int, **more: Any) -> Any:
+    def on_read_timeout(self, *_: Any, retry_num: int, **kwargs: Any) -> Any:
         return (self.RETHROW if retry_num else self.RETRY_NEXT_HOST), None
 
-    def on_write_timeout(self, *_: Any, retry_num: int, **more: Any) -> Any:
+    def on_write_timeout(self, *_: Any, retry_num: int, **kwargs: Any) -> Any:
         return (self.RETHROW if retry_num else self.RETRY_NEXT_HOST), None
 
-    def on_unavailable(self, *_: Any, **more: Any) -> Any:
+    def on_unavailable(self, *_: Any, **kwargs: Any) -> Any:
         return self.RETHROW, None
 
-    def on_request_error(self, *_: Any, **more: Any) -> Any:
+    def on_request_error(self, *_: Any, **kwargs: Any) -> Any:
         return self.RETRY_NEXT_HOST, None
 
 
@@ -190,21 +195,21 @@ def failure_of(error: Exception, future: Any, *, writes: bool) -> StoreError:
     if isinstance(error, Unavailable) and len(future.attempted_hosts) == 1:
         return UnavailableError(_told(error))
     if isinstance(error, NoHostAvailable):
-        answers = [error.errors.get(host) for host in future.attempted_hosts]
-        if all(isinstance(answer, _NOTHING_DONE) for answer in answers):
+        host_errors = [error.errors.get(host) for host in future.attempted_hosts]
+        if all(isinstance(host_error, _NOTHING_DONE) for host_error in host_errors):
             return UnavailableError(_told(error))
     return IndeterminateError(_told(error))
 
 
 def unreachable(error: Any) -> UnavailableError:
-    """The error if no session could be opened."""
+    """Translate the driver error from a failed attempt to open a session."""
     reasons = list((getattr(error, "errors", None) and error.errors.values()) or [error])
-    refused = any(isinstance(reason, AuthenticationFailed) for reason in reasons)
-    return UnavailableError(_told(error), hint=LOGIN_HINT if refused else "")
+    is_auth_failure = any(isinstance(reason, AuthenticationFailed) for reason in reasons)
+    return UnavailableError(_told(error), hint=LOGIN_HINT if is_auth_failure else "")
 
 
 def _told(error: Any) -> str:
-    """What went wrong, as a sentence. The driver's own words are for programmers."""
+    """Return a user-facing message for a driver error, whose own text is meant for programmers."""
     if isinstance(error, Unavailable):
         return (
             f"not enough replicas are up ({error.required_replicas} required, "
@@ -222,6 +227,6 @@ def _told(error: Any) -> str:
             return "no server is reachable"
         server, reason = next(iter(error.errors.items()))
         return f"{getattr(server, 'endpoint', server)} is unavailable: {_told(reason)}"
-    said = str(getattr(error, "summary_msg", "") or error)
-    _, quoted, message = said.partition('message="')
-    return (message.removesuffix('"') if quoted else said).rstrip(".")
+    text = str(getattr(error, "summary_msg", "") or error)
+    _, quoted, message = text.partition('message="')
+    return (message.removesuffix('"') if quoted else text).rstrip(".")

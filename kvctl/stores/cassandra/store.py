@@ -1,11 +1,11 @@
-"""Reads and writes of one client.
+"""Reads and writes of one Cassandra client.
 
-The last writer wins, by the time that each write has from its client. So a write never learns what
-it replaces: `over` is ignored, and a change of what another client wrote meanwhile is lost. Only
-lightweight transactions would refuse it, which this does not use. Each client works on the machine
-of one server, so the clock of that machine is its clock.
+Cassandra resolves conflicts by last-write-wins on client timestamps, so `over` is ignored and a
+read-modify-write can lose a concurrent update. Only lightweight transactions would reject such a
+write, and this driver does not use them. Each client is modeled as running on the host of one
+server, and takes its timestamps from that host's clock.
 
-Keys lie in the order of their hashes. So a prefix is looked for among all of them.
+Rows are ordered by the hash of the key, so listing a prefix requires a full table scan.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from kvctl_node.errors import StoreError
 
 
 class Statements(NamedTuple):
-    """What clients ask, prepared once."""
+    """The prepared statements that all clients share."""
 
     read: PreparedStatement
     write: PreparedStatement
@@ -39,9 +39,9 @@ class Statements(NamedTuple):
 def prepared(session: Session, table: str, read: str, write: str) -> Statements:
     """Prepare the statements for a table at the given consistency levels. Raise `StoreError`."""
 
-    def prepare(question: str, level: str) -> PreparedStatement:
+    def prepare(query: str, level: str) -> PreparedStatement:
         try:
-            statement = session.prepare(question)
+            statement = session.prepare(query)
         except DRIVER_ERRORS as error:
             raise failure_of(error, None, writes=False) from error
         statement.is_idempotent = True
@@ -58,23 +58,23 @@ def prepared(session: Session, table: str, read: str, write: str) -> Statements:
 
 
 class MachineClock:
-    """The clock of one server's machine."""
+    """The clock of one server's host, with simulated skew."""
 
     def __init__(self) -> None:
         self.ahead_us = 0
-        """How far it is wrong; negative: it is behind."""
+        """The clock's offset from the true time. A negative value means that it is behind."""
         self.wrong_times = 0
-        """How many writes have got their time from it while it was wrong."""
+        """The number of writes that received a skewed timestamp."""
         self._tick_us = MonotonicTimestampGenerator(warn_on_drift=False)
 
     def now_us(self) -> int:
-        """Microseconds since 1970, later each time, unless it jumps back."""
+        """Return microseconds since the Unix epoch, strictly increasing unless the skew changes."""
         self.wrong_times += self.ahead_us != 0
         return int(self._tick_us()) + self.ahead_us
 
 
 class CassandraStore(Store):
-    """One client."""
+    """One client, which uses the shared session and the clock of one host."""
 
     def __init__(
         self,
@@ -96,27 +96,27 @@ class CassandraStore(Store):
 
     def begin(self, request: Request, on_answer: Callable[[Reading | StoreError], None]) -> None:
         future = self._send(request)
-        answered = Lock()
+        responded = Lock()
 
-        def answer_once(answer: Reading | StoreError) -> None:
+        def respond_once(response: Reading | StoreError) -> None:
             # The driver runs a callback for the response to each speculative execution.
-            if answered.acquire(blocking=False):
-                on_answer(answer)
+            if responded.acquire(blocking=False):
+                on_answer(response)
 
         future.add_callbacks(
-            lambda rows: answer_once(_reading(rows)),
-            lambda error: answer_once(failure_of(error, future, writes=not request.reads)),
+            lambda rows: respond_once(_reading(rows)),
+            lambda error: respond_once(failure_of(error, future, writes=not request.reads)),
         )
 
     def records(self, prefix: str) -> Iterator[Record]:
-        for key, value, lives_s in self._rows(self._statements.records, prefix):
-            yield Record(key, () if value is None else (value,), lives_s is not None)
+        for key, value, ttl_s in self._rows(self._statements.records, prefix):
+            yield Record(key, () if value is None else (value,), ttl_s is not None)
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         return (row[0] for row in self._rows(self._statements.keys, prefix))
 
     def close(self) -> None:
-        """Does nothing: the session belongs to all."""
+        """Do nothing, because the target owns the shared session."""
 
     def _ask(self, request: Request, node: str | None = None) -> Reading:
         future = self._send(request, node)
@@ -125,7 +125,7 @@ class CassandraStore(Store):
         return _reading(rows)
 
     def _send(self, request: Request, node: str | None = None) -> Any:
-        """The driver's future."""
+        """Send `request` and return the driver's future."""
         key = bytes_of(request.key)
         if request.reads:
             host = node and self._hosts[node]
@@ -133,14 +133,14 @@ class CassandraStore(Store):
         time_us = self._clock.now_us()
         if request.value is None:
             return self._session.execute_async(self._statements.delete, (time_us, key))
-        written = (key, request.value, time_us)
-        return self._session.execute_async(self._statements.write, written)
+        parameters = (key, request.value, time_us)
+        return self._session.execute_async(self._statements.write, parameters)
 
     def _rows(self, statement: PreparedStatement, prefix: str) -> Iterator[tuple[Any, ...]]:
-        wanted = bytes_of(prefix)
-        return (row for row in scan(self._session, statement) if row[0].startswith(wanted))
+        prefix_bytes = bytes_of(prefix)
+        return (row for row in scan(self._session, statement) if row[0].startswith(prefix_bytes))
 
 
 def _reading(rows: Iterable[tuple[bytes | None]] | None) -> Reading:
-    """Of a write there are no rows. A row without a value is one of another program."""
+    """Convert a response. A write has no rows, and only other programs create null values."""
     return Reading(tuple(value for (value,) in rows or () if value is not None))

@@ -1,9 +1,9 @@
-"""The servers of Cassandra as a target: their consistency levels and their faults.
+"""A Cassandra cluster as a target, with its consistency levels and faults.
 
-R, W and `--level` become consistency levels: ONE, TWO, THREE, QUORUM and ALL, and for data centers
-LOCAL_QUORUM and EACH_QUORUM
-(https://cassandra.apache.org/doc/latest/cassandra/architecture/dynamo.html). Unless asked for
-anything else, reads and writes use QUORUM, so that they meet.
+R, W and `--level` map to the consistency levels ONE, TWO, THREE, QUORUM and ALL, and for data
+centers LOCAL_QUORUM and EACH_QUORUM
+(https://cassandra.apache.org/doc/latest/cassandra/architecture/dynamo.html). By default, reads and
+writes use QUORUM, so that their replica sets overlap.
 """
 
 from __future__ import annotations
@@ -35,24 +35,24 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 
 AT_LEVEL = {"local": "LOCAL_QUORUM", "quorum": "QUORUM", "each": "EACH_QUORUM"}
 HINT_SETTINGS = {"write_request_timeout": "2s", "hints_flush_period": "10s"}
-"""How long it takes until a hint is written down, by the server's settings; and the usual times."""
+"""The server settings that determine how long a hint takes to reach disk, with their defaults."""
 KEYS_TRIED = 10_000
 
 
 class CassandraServers(LocalServers):
-    """All servers that the first one knows. For faults they must be on this machine."""
+    """All servers that the driver discovers. Process faults require them to run on this host."""
 
     fault_kinds = LocalServers.fault_kinds | {FaultKind.CLOCK}
     requests_per_store = 1024
 
     def __init__(self, url: StoreUrl, asked: Asked) -> None:
-        """Raises `UnavailableError`, or `InvalidRequestError` if it cannot do what is asked."""
+        """Connect. Raise `UnavailableError`, or `InvalidRequestError` for unsupported options."""
         self.session: Session = connected(url, asked)
         self._metadata = self.session.cluster.metadata
         try:
             self._keyspace = schema.resolve_keyspace(self._metadata, url.database)
-            copies = schema.replication_factor(self._metadata, self._keyspace)
-            self._levels = levels_for(asked, copies)
+            replicas = schema.replication_factor(self._metadata, self._keyspace)
+            self._levels = levels_for(asked, replicas)
         except StoreError:
             self.close()
             raise
@@ -60,7 +60,7 @@ class CassandraServers(LocalServers):
         self._hosts = {str(host.endpoint): host for host in self._metadata.all_hosts()}
         self.nodes = tuple(sorted(self._hosts))
         self.readers = self.nodes
-        self.quorum = QuorumConfig(copies, self._levels.r, self._levels.w, "strict")
+        self.quorum = QuorumConfig(replicas, self._levels.r, self._levels.w, "strict")
         self.promised = promises_of(self.quorum)
         self._opened = 0
         self._clocks = {node: MachineClock() for node in self.nodes}
@@ -88,7 +88,7 @@ class CassandraServers(LocalServers):
 
     @cached_property
     def _statements(self) -> Statements:
-        """Raises `InvalidRequestError` if there is no table."""
+        """The prepared statements. Access raises `InvalidRequestError` if the table is missing."""
         if self.missing_definition():
             raise InvalidRequestError(
                 f"table {self._table} does not exist",
@@ -99,12 +99,12 @@ class CassandraServers(LocalServers):
     # ------------------------------------------------------------ faults
 
     def course_of(self, fault: PlannedFault) -> Course:
-        """As for other stores. A wrong clock is that of the clients on the machine of a server."""
+        """Inject and heal a fault. Clock skew applies to the clients assigned to the server."""
         if fault.kind is not FaultKind.CLOCK:
             yield from super().course_of(fault)
             return
-        [machine] = fault.nodes
-        clock = self._clocks[machine]
+        [node] = fault.nodes
+        clock = self._clocks[node]
         clock.ahead_us, clock.wrong_times = fault.offset_ms * 1000, 0
         self._greatest_skew_us = max(self._greatest_skew_us, clock.ahead_us)
         yield 0
@@ -112,10 +112,10 @@ class CassandraServers(LocalServers):
         yield clock.wrong_times
 
     def settle(self, timeout_s: float) -> None:
-        """What a server missed is brought to it as a hint, which is written down a while later."""
-        known = self._view("settings", "name, value")
-        for name, usual in HINT_SETTINGS.items():
-            time.sleep(parse_duration(known.get(name, usual), option=name))
+        """Wait until hints for missed writes have been flushed to disk, then until delivery."""
+        settings = self._view("settings", "name, value")
+        for name, default in HINT_SETTINGS.items():
+            time.sleep(parse_duration(settings.get(name, default), option=name))
         super().settle(timeout_s)
 
     def divergent_keys(self, keys: Sequence[str]) -> Sequence[str]:
@@ -126,11 +126,11 @@ class CassandraServers(LocalServers):
                 key for key in keys if replicas_differ(self.session, self._table, bytes_of(key))
             ]
         except UnknownTraceFormatError:
-            self.promised -= {Guarantee.CONVERGENCE}  # no run could ever confirm it
+            self.promised -= {Guarantee.CONVERGENCE}  # No run could ever confirm convergence.
             raise
 
     def missing(self) -> str:
-        """Settled: every server reaches all others, and no hint waits."""
+        """Check that every server reaches all the others and has no pending hints."""
         keys = list(self._keys_of_all())
         for node in self.nodes:
             for key in keys:
@@ -140,26 +140,26 @@ class CassandraServers(LocalServers):
         return ""
 
     def _keys_of_all(self) -> Iterator[bytes]:
-        """Some keys, of which every server has one."""
-        left = set(self._hosts.values())
+        """Yield a few keys that together have a replica on every server."""
+        uncovered = set(self._hosts.values())
         for number in count():
             key = b"%d" % number
-            owners = self._metadata.get_replicas(self._keyspace, key)
-            if left.intersection(owners):
+            replicas = self._metadata.get_replicas(self._keyspace, key)
+            if uncovered.intersection(replicas):
                 yield key
-                left.difference_update(owners)
-            if not left or number == KEYS_TRIED:
+                uncovered.difference_update(replicas)
+            if not uncovered or number == KEYS_TRIED:
                 return
 
     def _view(self, table: str, columns: str, node: str | None = None) -> dict[str, str]:
-        """What a server says of itself; {} if its release or kind does not have that."""
+        """Return two columns of a `system_views` table, or {} if the server lacks the table."""
         try:
             return dict(self._ask(node, f"SELECT {columns} FROM system_views.{table}"))
         except InvalidRequestError:
             return {}
 
     def _ask(self, node: str | None, question: str, *values: object) -> list[Any]:
-        """The rows, from that server or any, which asks all replicas. Raises `UnavailableError`."""
+        """Run a query at ALL through `node`, or any server if None. Raise `UnavailableError`."""
         statement = SimpleStatement(question, consistency_level=ConsistencyLevel.ALL)
         host = node and self._hosts[node]
         future = self.session.execute_async(statement, values or None, host=host)
@@ -167,12 +167,12 @@ class CassandraServers(LocalServers):
 
 
 def promises_of(quorum: QuorumConfig) -> frozenset[Guarantee]:
-    """What the levels promise. Only if reads and writes meet does a read see what was written."""
+    """Return the guarantees of `quorum`. Reads are fresh only if R + W > N."""
     return IN_THE_END | IF_QUORUMS_MEET if quorum.r + quorum.w > quorum.n else IN_THE_END
 
 
 class Levels(NamedTuple):
-    """The levels of all requests, and the number of replicas that each waits for."""
+    """The read and write consistency levels, and the number of replicas that each waits for."""
 
     read: str
     write: str
@@ -181,20 +181,20 @@ class Levels(NamedTuple):
 
 
 def levels_for(asked: Asked, copies: int) -> Levels:
-    """Raises `InvalidRequestError` if no level waits for so many of the `copies`."""
-    most = majority(copies)
+    """Map the options to consistency levels. Raise `InvalidRequestError` if no level matches."""
+    quorum = majority(copies)
     if asked.level is not None:
         if (asked.r, asked.w) != (None, None):
             raise InvalidRequestError("--level cannot be used with -r or -w")
         name = AT_LEVEL[asked.level]
-        return Levels(name, name, most, most)
+        return Levels(name, name, quorum, quorum)
     read = "QUORUM" if asked.r is None else _waits_for("-r", asked.r, copies)
     write = "QUORUM" if asked.w is None else _waits_for("-w", asked.w, copies)
-    return Levels(read, write, asked.r or most, asked.w or most)
+    return Levels(read, write, asked.r or quorum, asked.w or quorum)
 
 
 def _waits_for(option: str, count: int, copies: int) -> str:
-    """The level that waits for `count` replicas."""
+    """Return the consistency level that waits for `count` replicas."""
     names = {1: "ONE", 2: "TWO", 3: "THREE"}
     names = {number: name for number, name in names.items() if number <= copies}
     names = {majority(copies): "QUORUM", copies: "ALL", **names}
