@@ -1,9 +1,9 @@
-"""Measuring a cluster with a closed loop: a client sends its next request after the last answer.
+"""A closed-loop benchmark, in which each response triggers a client's next request.
 
-* `bench`: `run_bench` and its `BenchReport`. Starts the clients, times them, adds up.
-* `workload`: what one client does, and how it verifies every answer.
-* `worker`: a client in a process of its own.
-* `histogram`: latencies in bounded memory, to one percent.
-* `yardstick`: the same traffic without a store, to show what sockets and Python cost here; measured
-  when the nodes have no background work left.
+* `runner`: `run_bench` starts the clients and aggregates their results into a `BenchReport`.
+* `workload`: the requests that one client sends, and the verification of every response.
+* `worker`: runs a client in a separate process.
+* `histogram`: stores latencies in bounded memory, with an error of at most 1%.
+* `baseline`: measures similar traffic without a store, to show the cost of sockets and Python on
+  this host. It runs when the nodes have no background work left.
 """

@@ -1,9 +1,10 @@
-"""The speed of an echo between two Python processes on this machine, for comparison.
+"""A baseline for benchmarks: the speed of a bare echo between two Python processes.
 
-A bare echo between two processes over TCP loopback: a ROUTER that sends back what it gets, a DEALER
-that keeps 64 messages of 150 bytes in flight, and then one. There is no CURVE, no codec, and one
-message in each frame. Each side waits in a `zmq.Poller` and reads all that has arrived. Operations
-per second depend on the machine; divided by echoes per second, they describe the store.
+A ROUTER socket echoes every message over TCP loopback. A DEALER socket keeps 64 messages of 150
+bytes in flight to measure throughput, then a single message to measure latency. There is no CURVE
+encryption, no codec and no batching. Each side waits in a `zmq.Poller` and drains its socket.
+Operations per second depend on the host, but their ratio to echoes per second characterizes the
+store.
 """
 
 from __future__ import annotations
@@ -26,11 +27,11 @@ PATIENCE_S = 30.0
 
 
 def await_quiet(client: Client) -> None:
-    """Wait until no node merges tables any more, for half a minute at most.
+    """Wait up to 30 seconds for all nodes to finish compacting.
 
-    After many writes that takes some seconds. An echo measured meanwhile is slow, and a slow echo
-    makes the store look better than it is. Nodes that do not answer are left out. Raises what
-    `Client.describe` does.
+    Compaction continues for a few seconds after heavy writes. It would slow down the echo and make
+    the store look faster by comparison. Unreachable nodes are ignored, but errors from
+    `Client.describe` propagate.
     """
     members = client.describe().members
     for _ in looks(PATIENCE_S, every_s=LOOK_EVERY_S):
@@ -48,16 +49,16 @@ def _has_to_merge(client: Client, member: str) -> bool:
 MESSAGE_BYTES = 150
 IN_FLIGHT = 64
 _PATIENCE_MS = 5_000
-"""Silence after which the other process counts as gone."""
+"""The time without a message after which the other process is considered dead."""
 
 
 class Yardstick(NamedTuple):
     """The result of `measure_echo`."""
 
     echo_per_s: float
-    """Echoes per second with 64 in flight."""
+    """Echoes per second with 64 messages in flight."""
     echo_ms: float
-    """Median round trip with one in flight."""
+    """The median round-trip time with one message in flight."""
 
     def mean_with(self, other: Yardstick) -> Yardstick:
         return Yardstick(
@@ -66,7 +67,10 @@ class Yardstick(NamedTuple):
 
 
 def measure_echo(seconds: float) -> Yardstick:
-    """Start an echo process and measure it for `seconds` at each depth. Raises `KvctlError`."""
+    """Start an echo process, and measure throughput and latency for `seconds` each.
+
+    Raise `KvctlError` if the process fails to start or stops responding.
+    """
     server = subprocess.Popen(
         [sys.executable, "-P", "-m", "kvctl.bench.baseline"],
         stdin=subprocess.PIPE,
@@ -88,7 +92,7 @@ def _measure(endpoint: str, seconds: float) -> Yardstick:
     with zmq.Context() as context, context.socket(zmq.DEALER) as socket:
         socket.linger = 0
         socket.connect(endpoint)
-        _exchange(socket, IN_FLIGHT, min(0.2, seconds))  # connects and warms up
+        _exchange(socket, IN_FLIGHT, min(0.2, seconds))  # Connect and warm up.
         began = time.perf_counter()
         echoes = len(_exchange(socket, IN_FLIGHT, seconds))
         per_s = echoes / (time.perf_counter() - began)
@@ -97,16 +101,16 @@ def _measure(endpoint: str, seconds: float) -> Yardstick:
 
 
 def _exchange(socket: zmq.Socket[bytes], in_flight: int, seconds: float) -> list[float]:
-    """Exchange messages for a while, with `in_flight` of them under way.
+    """Keep `in_flight` messages outstanding for `seconds`.
 
-    Returns the seconds between each answer and the one before it. With one message in flight that
-    is its round trip.
+    Return the intervals between consecutive responses, in seconds. With one message in flight,
+    these are round-trip times.
     """
     message = b"x" * MESSAGE_BYTES
     poller = zmq.Poller()
     poller.register(socket, zmq.POLLIN)
-    before = time.perf_counter()
-    ends = before + seconds
+    previous = time.perf_counter()
+    deadline = previous + seconds
     intervals_s: list[float] = []
     outstanding = in_flight
     for _ in range(in_flight):
@@ -120,9 +124,9 @@ def _exchange(socket: zmq.Socket[bytes], in_flight: int, seconds: float) -> list
             except zmq.Again:
                 break
             now = time.perf_counter()
-            intervals_s.append(now - before)
-            before = now
-            if now < ends:
+            intervals_s.append(now - previous)
+            previous = now
+            if now < deadline:
                 socket.send(message)
             else:
                 outstanding -= 1
@@ -130,7 +134,7 @@ def _exchange(socket: zmq.Socket[bytes], in_flight: int, seconds: float) -> list
 
 
 def serve_echo() -> None:
-    """The other process: print the port, echo until killed or until nobody asks any more."""
+    """Print the server's port, then echo messages until killed or idle for too long."""
     with zmq.Context() as context, context.socket(zmq.ROUTER) as socket:
         socket.linger = 0
         port = socket.bind_to_random_port("tcp://127.0.0.1")

@@ -1,12 +1,12 @@
-"""Latencies in bounded memory, each known to one percent.
+"""A latency histogram with bounded memory and an error of at most 1%.
 
-Bucket i holds the values from e^(i/100) seconds up to where the next one begins. So a percentile is
-off by less than one percent at any scale, and ten million samples take as much room as a thousand.
-Histograms of several clients are added bucket by bucket: the percentiles of the sum are those of
-all samples together, which averaged percentiles would not be.
+Bucket i holds the values from e^(i/100) seconds up to the start of the next bucket. A percentile is
+therefore accurate to 1% at any scale, and ten million samples take as much memory as a thousand.
+The histograms of several clients are added bucket by bucket, which gives the true percentiles of
+all samples; averaging percentiles would not.
 
-The package hdrhistogram does the same. Its `record_value` takes 4 µs where `record` takes less than
-one (measured), and the client that measures would pay that with every request.
+The hdrhistogram package does the same, but its `record_value` was measured at 4 µs, against less
+than 1 µs for `record`, and the benchmark client pays that cost on every request.
 """
 
 from __future__ import annotations
@@ -15,22 +15,19 @@ from collections import Counter
 from math import exp, floor, log
 
 LEAST_S = 1e-6
-"""What took no time counts as this."""
+"""The value recorded for a latency of zero."""
 BUCKETS_PER_E = 100
 
 
 class LatencyHistogram(Counter[int]):
-    """Bucket → how many latencies it has. `update` adds another histogram."""
+    """The number of samples in each bucket. Use `update` to merge another histogram."""
 
     def record(self, latency_s: float) -> None:
-        """Count one value. HOT PATH."""
+        """Add one sample. HOT PATH."""
         self[floor(log(latency_s or LEAST_S) * BUCKETS_PER_E)] += 1
 
     def percentile_s(self, percent: float) -> float | None:
-        """The value that `percent` percent of all values do not exceed, within 1 %.
-
-        None when nothing was recorded.
-        """
+        """Return the given percentile in seconds, to within 1%, or None if there are no samples."""
         rank = self.total() * percent / 100
         seen = 0
         for bucket in sorted(self):

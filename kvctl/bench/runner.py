@@ -1,14 +1,15 @@
-"""A benchmark run: several clients, one clock, one report.
+"""The benchmark runner, which drives the clients and aggregates their measurements.
 
-Each client is a closed loop: it keeps a fixed number of requests in flight, and submits the next
-one when one is answered. So a latency includes the wait behind the client's other requests. Every
-answer is verified (`workload`). A wrong answer counts as an error, not as an operation.
+Each client is a closed loop: it keeps a fixed number of requests in flight, and submits a new
+request for each response. Latency therefore includes time queued behind the client's other
+requests. Every response is verified (see `workload`), and a wrong one counts as an error instead of
+an operation.
 
-`in_flight` is per client; the report's `in_flight` is the sum over all clients. If it is not given,
-the clients share what one batch would have. The first second, or a tenth of the time if that is
-less, is warm-up and not counted.
+The `in_flight` option is per client, whereas the report's `in_flight` is the total. By default, the
+clients share the in-flight limit of a single batch. A warm-up of one second, or a tenth of the
+duration if that is shorter, is not counted.
 
-The keys that a run wrote are removed after it; `remove_keys` also finds those of runs cut short.
+A run deletes its keys when it ends. `remove_keys` can also clean up after interrupted runs.
 """
 
 from __future__ import annotations
@@ -30,61 +31,65 @@ from kvctl_node.runtime.fd_limits import allow_open_files
 
 
 def remove_keys(client: Client, run: int | None = None) -> int:
-    """Delete the keys of a run, None: of all; returns how many. Raises the first failure."""
+    """Delete the keys of one run, or of all runs if `run` is None, and return their number.
+
+    Raise the error of the first delete that failed.
+    """
     prefix = KEY_PREFIX if run is None else f"{KEY_PREFIX}{run:x}/"
     keys = [result.key for result in client.scan(prefix, keys_only=True)]
     with client.batch() as batch:
         deletes = [batch.delete(key) for key in keys]
-    for one in deletes:
-        one.answered()
+    for pending in deletes:
+        pending.answered()
     return len(keys)
 
 
 _FILES_PER_CLIENT = 6
-"""Pipes to and from a client's process, and files that are open while it starts."""
+"""File descriptors for a worker's pipes, including those open only while it starts."""
 _FILES = 64
 WARM_UP_S_MAX = 1.0
 WARM_UP_SHARE = 0.1
 ECHO_S_MAX = 1.0
 ECHO_SHARE = 0.25
-"""The echo is measured four times, which together take no longer than the run."""
+"""The share of the run time for each of the four echo measurements."""
 
 
 class BenchReport(BenchDocument, kw_only=True):
-    """What a run measured, and what people should know besides."""
+    """The results of a benchmark, with details that the JSON document omits."""
 
     error_samples: tuple[str, ...] = ()
     """The first few errors."""
     interrupted: bool = False
-    """Whether it was ended early."""
+    """Whether the run was interrupted."""
     removed: int = 0
-    """Keys removed at the end."""
+    """The number of keys deleted after the run."""
     failure: StoreError | None = None
-    """What went wrong after the measurement, so that keys are left."""
+    """An error that occurred after the measurement and prevented the keys from being deleted."""
 
     def to_json(self) -> dict[str, Any]:
-        """The object that `kvctl bench -o json` prints."""
+        """Return the object that `kvctl bench -o json` prints."""
         return {name: getattr(self, name) for name in BenchDocument.__struct_fields__}
 
 
 def run_bench(
     order: WorkerOrder, *, clients: int = 1, yardstick: bool = False, keep: bool = False
 ) -> BenchReport:
-    """Measure a running store for the seconds of the options, plus warm-up and preloading.
+    """Benchmark a running store for the configured duration, after preloading and warm-up.
 
-    `clients`: processes (a single one runs in this process); `yardstick`: measure a bare echo
-    before and after, while the cluster is idle, and take the mean: a machine's speed drifts. The
-    keys are deleted at the end, unless `keep`, or it was interrupted.
+    `clients` is the number of client processes; a single client runs in this process. With
+    `baseline`, a bare echo is measured on the idle cluster before and after the run and averaged,
+    because a host's speed drifts. The keys are deleted afterward unless `keep` is set or the run
+    was interrupted.
 
-    Raises `InvalidRequestError` on options that cannot be, what a client raises when the cluster
-    cannot be reached, and `KvctlError` when a process fails.
+    Raise `InvalidRequestError` if an option is invalid, and `KvctlError` if a subprocess fails.
+    Client errors propagate if the cluster is unreachable.
     """
     allow_open_files(_FILES + _FILES_PER_CLIENT * clients, f"this benchmark ({clients} clients)")
     with order.connect() as client:
         options = _completed(order.options, client.usual_in_flight // clients)
         options.validate()
         order = replace(order, options=options)
-        client.describe()  # fails here if the cluster cannot be reached
+        client.describe()  # Fail early if the cluster is unreachable.
         echo = _echo(client, order) if yardstick else None
         measurements = _measure(client, order, clients)
         report = sum_up(options, measurements)
@@ -103,7 +108,7 @@ def run_bench(
 
 
 def _completed(options: WorkloadOptions, share: int) -> WorkloadOptions:
-    """With what is chosen for each run. `share`: a client's part of the usual batch."""
+    """Fill in the per-run options. `share` is one client's share of the default in-flight limit."""
     return replace(
         options,
         in_flight=options.in_flight or max(1, min(share, options.keys // 2)),
@@ -119,27 +124,27 @@ def _echo(client: Client, order: WorkerOrder) -> Yardstick:
 
 
 def _measure(client: Client, order: WorkerOrder, clients: int) -> list[Measurement]:
-    """Carry out the order: here if one client is enough, else by as many processes."""
+    """Run the workload in this process for a single client, or else in one process per client."""
     if clients == 1:
-        alone = WorkloadClient(client, order.options, 1)
-        alone.preload()
-        return [alone.run()]
+        workload = WorkloadClient(client, order.options, 1)
+        workload.preload()
+        return [workload.run()]
     numbers = range(1, clients + 1)
     return measure_together([replace(order, number=number) for number in numbers])
 
 
 def sum_up(options: WorkloadOptions, measurements: Sequence[Measurement]) -> BenchReport:
-    """What all clients of a run have measured, as one report."""
+    """Combine the measurements of all clients into one report."""
     histogram = LatencyHistogram()
-    for measured in measurements:
-        histogram.update(measured.histogram)
-    ops = sum(measured.ops for measured in measurements)
-    seconds = max(measured.seconds for measured in measurements)
-    samples = [sample for measured in measurements for sample in measured.samples]
+    for measurement in measurements:
+        histogram.update(measurement.histogram)
+    ops = sum(measurement.ops for measurement in measurements)
+    seconds = max(measurement.seconds for measurement in measurements)
+    samples = [sample for measurement in measurements for sample in measurement.samples]
     return BenchReport(
         workload=options.workload,
         ops=ops,
-        errors=sum(measured.errors for measured in measurements),
+        errors=sum(measurement.errors for measurement in measurements),
         seconds=round(seconds, 3),
         ops_per_s=round(ops / seconds, 1) if seconds else 0.0,
         p50_ms=_milliseconds(histogram, 50),
@@ -150,7 +155,7 @@ def sum_up(options: WorkloadOptions, measurements: Sequence[Measurement]) -> Ben
         echo_per_s=None,
         echo_ms=None,
         error_samples=tuple(samples[:5]),
-        interrupted=any(measured.interrupted for measured in measurements),
+        interrupted=any(measurement.interrupted for measurement in measurements),
     )
 
 

@@ -1,9 +1,9 @@
-"""One client of a benchmark in a process of its own: `python -m kvctl.bench.worker`.
+"""A benchmark client in its own process: `python -m kvctl.bench.worker`.
 
-A Python process uses one core, so several clients are several processes. The parent sends the order
-as one line of JSON. The worker writes its keys and answers `ready`. The parent sends `go` to all
-workers at once, and each answers with its measurement, again one line. A worker whose parent dies
-reads the end of its input, and ends.
+A Python process uses one core, so each client needs a process. The parent sends a `WorkerConfig` as
+one line of JSON. The worker preloads its keys and replies `ready`. When all workers are ready, the
+parent sends `go`, and each worker replies with its measurement as one line of JSON. If the parent
+dies, the worker reads end-of-file and exits.
 """
 
 from __future__ import annotations
@@ -30,24 +30,24 @@ GO = "go"
 
 
 class WorkerOrder(msgspec.Struct, frozen=True):
-    """All that a worker has to know."""
+    """The workload and connection settings of one worker."""
 
     options: WorkloadOptions
     cluster: str = ""
     target: str = ""
-    """The URL of another store (`kvctl.stores.registry`), instead of a cluster."""
+    """The URL of an external store to use instead of a cluster (see `kvctl.stores.registry`)."""
     timeout_s: float = DEFAULT_TIMEOUT_S
     dc: str | None = None
-    """The data center that the client is in."""
+    """The client's data center."""
     level: str | None = None
     r: int | None = None
     w: int | None = None
-    """R and W are for another store: a cluster has its own."""
+    """The write quorum. R and W apply only to external stores; a cluster uses its own settings."""
     number: int = 1
-    """Tells the clients of a run apart."""
+    """The client's number, which is unique within a run."""
 
     def connect(self) -> Client:
-        """A client of the cluster, or of the store at the URL. Raises what either raises."""
+        """Connect to the external store or the cluster. Connection errors propagate."""
         if self.target:
             client = connect_to(self.target, Asked(self.r, self.w, self.level, self.dc))
             cast(StoreClient, client).target.define()
@@ -56,21 +56,21 @@ class WorkerOrder(msgspec.Struct, frozen=True):
 
 
 def measure_together(orders: Sequence[WorkerOrder]) -> list[Measurement]:
-    """Let a process carry out each order, all at the same time. Ctrl-C ends that early.
+    """Run one worker process per config concurrently, and return their measurements.
 
-    Raises `KvctlError` if one fails.
+    Ctrl-C ends the measurement early. Raise `KvctlError` if a worker fails.
     """
     with ExitStack() as stack:
-        workers = [stack.enter_context(_started(order)) for order in orders]
+        workers = [stack.enter_context(_started(config)) for config in orders]
         for worker in workers:
-            _hear(worker)  # it is ready
+            _hear(worker)  # Wait for `ready`.
         for worker in workers:
             _tell(worker, GO)
-        answers = workers[-1].stdout
-        assert answers is not None
+        output = workers[-1].stdout
+        assert output is not None
         try:
-            # Reading itself would lose what was read before an interrupt.
-            select.select([answers], [], [])
+            # Wait without reading, because an interrupted read would lose data.
+            select.select([output], [], [])
         except KeyboardInterrupt:
             for worker in workers:
                 worker.send_signal(signal.SIGINT)
@@ -79,14 +79,14 @@ def measure_together(orders: Sequence[WorkerOrder]) -> list[Measurement]:
 
 @contextmanager
 def _started(order: WorkerOrder) -> Iterator[subprocess.Popen[str]]:
-    """A worker that has its order; it is ended with the block."""
+    """Start a worker, send it `config`, and kill it when the block exits."""
     process = subprocess.Popen(
         [sys.executable, "-P", "-m", "kvctl.bench.worker"],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
-        start_new_session=True,  # Ctrl-C is for the parent, who passes it on
+        start_new_session=True,  # Only the parent receives Ctrl-C, and it forwards the signal.
     )
     try:
         _tell(process, msgspec.json.encode(order).decode())
@@ -98,25 +98,25 @@ def _started(order: WorkerOrder) -> Iterator[subprocess.Popen[str]]:
 
 def _tell(process: subprocess.Popen[str], line: str) -> None:
     assert process.stdin is not None
-    with suppress(BrokenPipeError):  # it has ended, and `_hear` says why
+    with suppress(BrokenPipeError):  # The worker exited; `_read_line` reports why.
         process.stdin.write(line + "\n")
         process.stdin.flush()
 
 
 def _hear(process: subprocess.Popen[str]) -> str:
-    """Its next line. Raises `KvctlError` if it has ended instead."""
+    """Return the worker's next line of output. Raise `KvctlError` if the worker has exited."""
     assert process.stdout is not None
     assert process.stderr is not None
     line = process.stdout.readline().strip()
     if not line:
-        words = process.stderr.read().strip().splitlines()
-        reason = words[-1] if words else f"exit code {process.wait()}"
+        error_lines = process.stderr.read().strip().splitlines()
+        reason = error_lines[-1] if error_lines else f"exit code {process.wait()}"
         raise KvctlError(f"a benchmark client failed: {reason}")
     return line
 
 
 def work(order: WorkerOrder) -> None:
-    """Carry out an order; raises what the client raises."""
+    """Preload the keys, wait for `go`, run the workload and print the measurement."""
     with order.connect() as client:
         workload = WorkloadClient(client, order.options, order.number)
         workload.preload()
@@ -126,7 +126,7 @@ def work(order: WorkerOrder) -> None:
 
 
 def main() -> int:
-    """The process: its order on stdin, its measurement on stdout, a failure on stderr."""
+    """Read a config from stdin, and write the measurement to stdout or an error to stderr."""
     try:
         work(msgspec.json.decode(sys.stdin.readline(), type=WorkerOrder))
     except StoreError as error:

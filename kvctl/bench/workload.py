@@ -1,21 +1,21 @@
-"""What one client of a benchmark does, and how it verifies every answer.
+"""The requests that one benchmark client sends, and the verification of every response.
 
-Every key belongs to one client and has at most one request in flight, so that client knows what a
-read may return. A value says which one of which key and run it is:
+Each key belongs to one client and has at most one request in flight, so the client knows what a
+read may return. A value identifies its sequence number, key and run:
 
     4 bytes sequence | 4 bytes CRC-32 of run and key | padding
 
-A get must return a value that this run wrote to this key. The value must not be newer than the last
-one sent. Where R + W > N, it must not be older than the last one acknowledged. (A sloppy quorum
-without a primary does not promise that; its answers say `degraded`.) Any other answer is an error.
+A get must return a value that this run wrote to the key, no newer than the last value sent. If R +
+W > N, it must also be no older than the last value acknowledged, unless a sloppy quorum marks the
+response as `degraded`. Any other response is an error.
 
-* `overwrite` puts write to the client's existing keys in turn.
-* `blind` puts supersede nothing, so each writes a new key; writing a key twice would make siblings.
-  Nobody reads these keys, so all get the same value.
+* `overwrite` puts cycle through the client's existing keys.
+* `blind` puts supersede nothing, so each uses a new key to avoid creating siblings. These keys are
+  never read, so they all get the same value.
 * Gets choose a key at random. `mixed` alternates puts and gets.
 
-All keys begin with `bench/` and the run's id (`cleanup`). An interrupt ends a run early, with the
-measurement so far.
+All keys start with `bench/` and the run ID, so that `runner.remove_keys` can find them. An
+interrupt ends a run early and returns the measurement so far.
 """
 
 from __future__ import annotations
@@ -40,27 +40,27 @@ VALUE_BYTES_MIN = 8
 SECONDS_MAX = 86_400
 _ERROR_SAMPLES = 5
 _DRAWN_TOGETHER = 64
-"""Keys to read are drawn in groups, which costs less than one at a time."""
+"""The number of keys to read that are sampled in one call, which is cheaper than one by one."""
 
 
 class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What every client of a run does. Sizes in bytes, times in seconds."""
+    """The workload settings that all clients of a run share."""
 
     workload: str = "put"
     put_kind: str = "overwrite"
     in_flight: int = 0
-    """Requests outstanding, per client. `run_bench` chooses a number in the place of 0."""
+    """The number of requests in flight per client. `run_bench` replaces 0 with a default."""
     seconds: float = 10.0
-    """Measured time; the warm-up comes before it."""
+    """The duration of the measurement, excluding the warm-up."""
     warm_up_s: float = 1.0
     value_bytes: int = 100
     keys: int = 10_000
-    """Keys per client."""
+    """The number of keys per client."""
     run: int = 0
-    """Random; tells this run's keys and values from another's."""
+    """A random ID that distinguishes this run's keys and values from those of other runs."""
 
     def validate(self) -> None:
-        """Raises `InvalidRequestError` on the first option that cannot be."""
+        """Raise `InvalidRequestError` for the first invalid option."""
         if self.workload not in ("put", "get", "mixed"):
             raise InvalidRequestError(
                 f"the workload must be put, get or mixed, not {self.workload!r}"
@@ -87,33 +87,33 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Measurement(msgspec.Struct):
-    """What one client measured, as it travels to the process that sums up."""
+    """The results of one client, in the form that a worker sends to its parent."""
 
     ops: int = 0
-    """Verified answers within the measured time."""
+    """The number of verified responses within the measured interval."""
     errors: int = 0
-    """Failures and wrong answers, warm-up included."""
+    """The number of failed requests and wrong responses, including those during warm-up."""
     seconds: float = 0.0
     histogram: dict[int, int] = {}
-    """Of a `LatencyHistogram`."""
+    """The buckets of a `LatencyHistogram`."""
     samples: list[str] = []
-    """The first few errors, for people."""
+    """The first few error messages."""
     interrupted: bool = False
 
 
 class _OwnedKey:
-    """What the client knows of one of its keys."""
+    """The client's record of what it has written to and read from one of its keys."""
 
     def __init__(self, key: bytes) -> None:
-        self.key = key  # the run is a part of it
+        self.key = key  # The key includes the run ID.
         self.mark = zlib.crc32(key).to_bytes(4, "big")
         self.sent = 0
         self.acked = 0
         self.busy = False
         self.verified: bytes | None = None
-        """The last stored object that was verified. An equal answer needs no second check."""
+        """The last stored object that passed verification. An identical response skips decoding."""
         self.newest = 0
-        """Number of the newest value in `verified`."""
+        """The highest sequence number in `verified`."""
 
     @property
     def text(self) -> str:
@@ -121,7 +121,7 @@ class _OwnedKey:
 
 
 class WorkloadClient:
-    """One client of a run: `preload`, then `run`."""
+    """One benchmark client. Call `preload`, then `run`."""
 
     def __init__(
         self,
@@ -131,7 +131,7 @@ class WorkloadClient:
         *,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`number` tells the clients of a run apart. `clock`: by which requests are timed."""
+        """Create client `number` of a run. `clock` must be the clock that times requests."""
         options.validate()
         self._clock = clock
         self._client = client
@@ -150,7 +150,7 @@ class WorkloadClient:
         self._may_miss_when_degraded = quorum.mode == "sloppy"
 
     def preload(self) -> None:
-        """Write every key once, unless the workload makes its own. Raises the first failure."""
+        """Write every key once, unless the workload is blind puts. Raise the first failure."""
         if self._options.workload == "put" and self._is_blind:
             return
         try:
@@ -158,12 +158,12 @@ class WorkloadClient:
                 for owned in self._keys:
                     batch.put(owned.key, self._next_value(owned), blind=True)
         except KeyboardInterrupt:
-            self._measured.interrupted = True  # `run` is over at once
+            self._measured.interrupted = True  # This makes `run` return immediately.
         for sample in self._measured.samples:
             raise ProtocolError(f"cannot preload the benchmark keys: {sample}")
 
     def run(self) -> Measurement:
-        """Warm up, measure for the given time, take back what is in flight."""
+        """Warm up, measure for the configured duration, and drain the requests in flight."""
         measured = self._measured
         self._measure_from = self._clock() + self._options.warm_up_s
         self._measure_until = self._measure_from + self._options.seconds
@@ -174,15 +174,15 @@ class WorkloadClient:
         except KeyboardInterrupt:
             measured.interrupted = True
         if measured.interrupted:
-            over = min(self._clock(), self._measure_until)
-            measured.seconds = max(over - self._measure_from, 0.0)
+            ended_at = min(self._clock(), self._measure_until)
+            measured.seconds = max(ended_at - self._measure_from, 0.0)
         measured.histogram = dict(self._histogram)
         return measured
 
-    # ------------------------------------------------------------ submitting
+    # ------------------------------------------------------------ requests
 
     def _submit(self) -> None:
-        """Keep requests under way until the time is over."""
+        """Keep requests in flight until the measurement ends."""
         reads, writes, blind = self._reads(), self._writes(), self._is_blind
         with self._client.batch(self._options.in_flight) as batch:
             if self._options.workload == "get":
@@ -199,7 +199,7 @@ class WorkloadClient:
         return self._clock() < self._measure_until
 
     def _reads(self) -> Iterator[bytes]:
-        """Idle keys by chance."""
+        """Yield random idle keys, and mark each as busy."""
         while True:
             for owned in self._rng.choices(self._keys, k=_DRAWN_TOGETHER):
                 if not owned.busy:
@@ -207,10 +207,10 @@ class WorkloadClient:
                     yield owned.key
 
     def _writes(self) -> Iterator[tuple[bytes, bytes]]:
-        """New keys for blind puts; else new values for the idle keys, in turn."""
+        """Yield new keys for blind puts, or else cycle through the idle keys with new values."""
         if self._is_blind:
             value = bytes(VALUE_BYTES_MIN) + self._padding
-            yield from ((b"%sb%d" % (self._prefix, one), value) for one in count())
+            yield from ((b"%sb%d" % (self._prefix, index), value) for index in count())
         while True:
             for owned in self._keys:
                 if not owned.busy:
@@ -221,10 +221,10 @@ class WorkloadClient:
         owned.busy = True
         return owned.sent.to_bytes(4, "big") + owned.mark + self._padding
 
-    # ------------------------------------------------------------ verifying
+    # ------------------------------------------------------------ verification
 
     def _on_put(self, pending: Pending) -> None:
-        """For a blind put this only counts: nobody reads its key."""
+        """Record the result of a put. A blind put is only counted, since its key is never read."""
         owned = self._by_key.get(pending.key)
         if owned is not None:
             owned.busy = False
@@ -242,16 +242,18 @@ class WorkloadClient:
             self._count(pending, pending.error.message)
 
     def _complaint(self, owned: _OwnedKey, reply: GetDone, pending: Pending) -> str:
-        """What is wrong with an answer, "" if nothing is."""
+        """Return an error message if the response to a get is wrong, or "" if it is correct."""
         if reply.content != owned.verified:
-            complaint = self._look_inside(owned, reply.content, pending.result())
-            if complaint:
-                return complaint
+            problem = self._look_inside(owned, reply.content, pending.result())
+            if problem:
+                return problem
         newest = owned.newest
         if newest > owned.sent:
             return f"{owned.text} returned version {newest}, but the latest written is {owned.sent}"
-        promised = self._reads_see_acks and not (reply.degraded and self._may_miss_when_degraded)
-        if newest < owned.acked and promised:
+        must_be_fresh = self._reads_see_acks and not (
+            reply.degraded and self._may_miss_when_degraded
+        )
+        if newest < owned.acked and must_be_fresh:
             return (
                 f"stale read: {owned.text} returned version {newest} after version {owned.acked} "
                 "was acknowledged"
@@ -259,7 +261,7 @@ class WorkloadClient:
         return ""
 
     def _look_inside(self, owned: _OwnedKey, content: bytes, result: GetResult) -> str:
-        """What is wrong with the values in an answer, "" if nothing is."""
+        """Return an error message if the response has an invalid value, or "" otherwise."""
         newest = 0
         try:
             for value in result.values:
@@ -273,7 +275,7 @@ class WorkloadClient:
         return ""
 
     def _sequence_of(self, owned: _OwnedKey, value: bytes | None) -> int | None:
-        """The sequence number in a value; None unless it is whole and of this key and run."""
+        """Return the sequence number in `value`, or None if it is corrupt or not for this key."""
         if value is None or value[4:] != owned.mark + self._padding:
             return None
         return int.from_bytes(value[:4], "big")
