@@ -1,11 +1,11 @@
-"""Moves records between files and a cluster.
+"""Import, export, backup and restore of records.
 
 * `input_stream` reads a file or pipe as UTF-8, and `formats` picks the reader for its content.
   Every reader yields the types in `entries`.
-* `json_input` chooses among the JSON formats: `record_lines` (kvctl's own records), `json_objects`
+* `json_input` chooses among the JSON formats: `jsonl` (kvctl's own records), `json_objects`
   (`--key`), `json_map` (one object of keys and values) and `store_exports` (etcd and Consul).
 * `csv_input` reads CSV and TSV, `csv_layout` finds the header and columns, and `csv_dump` defines
   the CSV that `dump` writes.
-* `read_ahead` sorts a file's records by token. `loading` submits them and counts the outcomes.
-* `backups` writes all records to a directory and restores them.
+* `ring_order` sorts a file's records by token. `loader` submits them and counts the outcomes.
+* `backup` writes all records to a directory and restores them.
 """

@@ -1,14 +1,14 @@
-"""All records of a cluster in a directory, and back.
+"""Backup of all records to a directory, and restore from one.
 
-    DIR/records.jsonl.gz     a line for each key: every version, and which write it is
-    DIR/backup.json          what is in there, and a checksum of it; written last
+    DIR/records.jsonl.gz     one line per key, with every sibling, its dot and the vector clock
+    DIR/backup.json          the manifest, with counts and a checksum; written last
 
-Without its `backup.json` a backup is not complete, and is refused. `gzip -dc DIR/records.jsonl.gz |
-kvctl load` reads the records, too.
+A backup without `backup.json` is incomplete and is rejected. The records can also be imported with
+`gzip -dc DIR/records.jsonl.gz | kvctl load`.
 
-Siblings come back as siblings, and with their clocks, so that dumps of both clusters are equal
-(`kvctl_node.causality.restore` says under which names). What a key has in the cluster is
-read before it is restored: if it is the same already, nothing is written.
+Siblings are restored as siblings with their vector clocks, so that dumps of both clusters are equal
+(`kvctl_node.causality.restore` explains the actor names). Each key is read before it is restored,
+and is not written if it already matches the backup.
 """
 
 from __future__ import annotations
@@ -42,34 +42,36 @@ RECORDS = "records.jsonl.gz"
 SUMMARY = "backup.json"
 FORMAT = 1
 _COMPRESSION = 4
-"""Twice as quick as the usual 9, and hardly larger."""
+"""The gzip level. It is twice as fast as the default of 9, and the output is barely larger."""
 _DIGEST_BYTES = 12
-"""Of a key, to know whether the backup has it: two of a thousand million keys share one in 10¹⁰
-backups."""
+"""The size of the key digests that track which keys a backup contains.
+
+With a billion keys, a collision occurs in about one of 10¹⁰ backups.
+"""
 LOOKED_UP = 1024
-"""Keys that are read at once, before they are restored."""
+"""The number of keys that are read from the cluster in one batch before they are restored."""
 
 
 class Summary(msgspec.Struct, kw_only=True):
-    """What `backup.json` holds."""
+    """The content of `backup.json`."""
 
     format: int = FORMAT
     cluster: str
     made_at_s: int
     keys: int
     siblings: int
-    """Keys with several versions."""
+    """The number of keys that have more than one sibling."""
     sha256: str
-    """Of the file of records."""
+    """The checksum of the records file."""
 
 
 def r_for_all_writes(quorum: QuorumConfig) -> int:
-    """So many answers of a read meet every write that was acknowledged."""
+    """Return a read quorum, at least R, that overlaps every write quorum."""
     return max(quorum.r, quorum.n - quorum.w + 1)
 
 
 def refuse_backup_in(directory: Path) -> None:
-    """Raises `InvalidRequestError` if there is one."""
+    """Raise `InvalidRequestError` if `directory` already contains a backup."""
     if (directory / SUMMARY).exists():
         raise InvalidRequestError(
             f"{directory} already contains a backup",
@@ -85,15 +87,19 @@ def write_backup(
     r: int | None,
     on_key: Callable[[], None] = lambda: None,
 ) -> BackupDocument:
-    """Raises `InvalidRequestError` if there is one already, `OSError`, and what a scan raises."""
+    """Write a backup of every key to `directory`, calling `on_key` after each key.
+
+    Raise `InvalidRequestError` if the directory already contains a backup, and `OSError` if writing
+    fails. Errors from the scan propagate.
+    """
     began_s = time.monotonic()
     refuse_backup_in(directory)
     directory.mkdir(parents=True, exist_ok=True)
-    draft = directory / f"{RECORDS}.{secrets.token_hex(4)}"  # another backup may be under way
+    draft = directory / f"{RECORDS}.{secrets.token_hex(4)}"  # Backups may run concurrently.
     try:
         keys, siblings = _write_records(draft, client, r, on_key)
         refuse_backup_in(directory)
-        summary = Summary(
+        manifest = Summary(
             cluster=cluster,
             made_at_s=int(time.time()),
             keys=keys,
@@ -102,12 +108,12 @@ def write_backup(
         )
         with (directory / SUMMARY).open("xb") as file:
             draft.replace(directory / RECORDS)
-            file.write(msgspec.json.format(msgspec.json.encode(summary)) + b"\n")
+            file.write(msgspec.json.format(msgspec.json.encode(manifest)) + b"\n")
             _sync(file)
     finally:
         draft.unlink(missing_ok=True)
-    for left in directory.glob(f"{RECORDS}.{'[0-9a-f]' * 8}"):  # by backups that were killed
-        left.unlink(missing_ok=True)
+    for leftover in directory.glob(f"{RECORDS}.{'[0-9a-f]' * 8}"):  # Clean up after killed backups.
+        leftover.unlink(missing_ok=True)
     size = (directory / RECORDS).stat().st_size
     seconds = round(time.monotonic() - began_s, 3)
     return BackupDocument(str(directory), keys, siblings, size, seconds)
@@ -116,15 +122,15 @@ def write_backup(
 def _write_records(
     path: Path, client: Client, r: int | None, on_key: Callable[[], None]
 ) -> tuple[int, int]:
-    """Write all keys; returns how many they are, and how many have siblings."""
+    """Write all records to `path`. Return the number of keys, and of keys with siblings."""
     keys = siblings = 0
     with path.open("wb") as file:
-        with gzip.GzipFile(RECORDS, "wb", _COMPRESSION, file, mtime=0) as packed:
+        with gzip.GzipFile(RECORDS, "wb", _COMPRESSION, file, mtime=0) as compressed:
             for result in client.scan(r=r):
                 versions = [version.to_json() for version in result.siblings]
                 if versions:
                     record = {"key": result.text, "siblings": versions}
-                    packed.write(msgspec.json.encode(record) + b"\n")
+                    compressed.write(msgspec.json.encode(record) + b"\n")
                     siblings += len(versions) > 1
                     keys += 1
                     on_key()
@@ -143,19 +149,22 @@ def _checksum(path: Path) -> str:
 
 
 def read_summary(directory: Path) -> Summary:
-    """Raises `InvalidRequestError` unless the backup is there, and whole."""
+    """Verify a backup and return its manifest.
+
+    Raise `InvalidRequestError` if the backup is incomplete, corrupt or in a newer format.
+    """
     try:
-        summary = msgspec.json.decode((directory / SUMMARY).read_bytes(), type=Summary)
+        manifest = msgspec.json.decode((directory / SUMMARY).read_bytes(), type=Summary)
         digest = _checksum(directory / RECORDS)
     except FileNotFoundError as error:
         raise InvalidRequestError(f"{directory} does not contain a complete backup") from error
     except UNREADABLE as error:
         raise InvalidRequestError(f"{directory / SUMMARY} is corrupt") from error
-    if summary.format > FORMAT:
+    if manifest.format > FORMAT:
         raise InvalidRequestError(f"{directory} was written by a newer version of kvctl")
-    if digest != summary.sha256:
+    if digest != manifest.sha256:
         raise InvalidRequestError(f"{directory / RECORDS} is corrupt: checksum mismatch")
-    return summary
+    return manifest
 
 
 def _digest(key: bytes) -> bytes:
@@ -163,12 +172,12 @@ def _digest(key: bytes) -> bytes:
 
 
 class Restorer(Loader):
-    """Loads the lines of a backup, each in the place of what its key has in the cluster."""
+    """A loader that replaces each key in the cluster with its versions from a backup."""
 
     def __init__(self, client: Client, on_refusal: OnRefusal) -> None:
         super().__init__(on_refusal, in_flight=client.usual_in_flight)
         self._keys: set[bytes] = set()
-        """Digests of all keys of the backup."""
+        """The digests of the backup's keys."""
         self._client = client
         self._next: deque[tuple[KeptObject, Pending]] = deque()
         """For each upcoming record, its versions in the backup and its read from the cluster."""
@@ -176,10 +185,11 @@ class Restorer(Loader):
     def restore(
         self, directory: Path, *, replace: bool, on_line: Callable[[int], None] = lambda size: None
     ) -> int:
-        """Bring back a backup that `read_summary` has found whole; how many keys were deleted.
+        """Restore a backup that `read_manifest` has verified. Return the number of deleted keys.
 
-        With `replace` those are the keys that it lacks, but none unless all of it was stored.
-        Without, raises `InvalidRequestError` if the cluster is not empty. Raises as `load` does.
+        With `replace`, keys that are not in the backup are deleted, but only if every record was
+        stored. Without it, raise `InvalidRequestError` if the cluster is not empty. Errors from
+        `load` propagate.
         """
         client = self._client
         if not replace and next(client.scan(keys_only=True, limit=1), None) is not None:
@@ -187,12 +197,12 @@ class Restorer(Loader):
                 "the cluster is not empty",
                 hint="use --replace to overwrite existing keys and delete those not in the backup",
             )
-        with gzip.open(directory / RECORDS) as unpacked:
-            self.load(client, self._look_up(read_lines(cast("IO[bytes]", unpacked))), on_line)
+        with gzip.open(directory / RECORDS) as records:
+            self.load(client, self._look_up(read_lines(cast("IO[bytes]", records))), on_line)
         if not replace or self.refused or self.indeterminate:
             return 0
-        lacking = (one for one in client.scan() if _digest(one.key) not in self._keys)
-        return delete_found(client, lacking)
+        extra = (result for result in client.scan() if _digest(result.key) not in self._keys)
+        return delete_found(client, extra)
 
     def _look_up(self, lines: Iterable[Text]) -> Iterator[Entry]:
         """Yield an entry for each line, after reading the keys from the cluster in batches."""
@@ -203,21 +213,21 @@ class Restorer(Loader):
                     if line is None:
                         entries.append(Entry(number, 0, line_too_long()))
                         continue
-                    key, kept = parse_kept(line)
+                    key, saved = parse_kept(line)
                     self._keys.add(_digest(key.encode()))
-                    self._next.append((kept, batch.get(key)))
-                    values = tuple(value for _, _, value in kept.siblings)
+                    self._next.append((saved, batch.get(key)))
+                    values = tuple(value for _, _, value in saved.siblings)
                     entries.append(Entry(number, len(line), LoadedRecord(key, values)))
             yield from entries
 
     def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
-        key, (kept, pending) = record.key, self._next.popleft()
+        key, (saved, pending) = record.key, self._next.popleft()
         try:
-            present = pending.result()
-            if kept_of(present) == kept:
+            current = pending.result()
+            if kept_of(current) == saved:
                 self.loaded += 1
                 return
             on_done = partial(self.on_done, number, key, Fate(1))
-            batch.restore(key, kept, context=present.context, on_done=on_done)
+            batch.restore(key, saved, context=current.context, on_done=on_done)
         except StoreError as error:
             self.refuse(number, key, error)

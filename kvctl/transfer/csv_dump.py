@@ -43,7 +43,7 @@ def dump_row(document: dict[str, Any]) -> bytes:
 
 
 def parse_dump_row(key: str, value: str, enc: str) -> LoadedRecord:
-    """Return the record that `dump_row` wrote. Raises `InvalidRequestError`."""
+    """Return the record that `dump_row` wrote. Raise `InvalidRequestError` if it is invalid."""
     key, value = _unescaped(key), _unescaped(value)
     match enc.strip().lower():
         case "" | "utf-8":

@@ -1,4 +1,4 @@
-"""Reads CSV and TSV, one row at a time. `csv_layout` decides what the columns mean."""
+"""A streaming reader for CSV and TSV. `csv_layout` decides what the columns mean."""
 
 from __future__ import annotations
 
@@ -38,13 +38,14 @@ _Row = tuple[int, list[str] | InvalidRequestError]
 def read_csv(
     stream: io.BufferedReader, options: ReadOptions, report: InputReport
 ) -> Iterator[Entry]:
-    """Yield an entry for each row. Raises `InvalidRequestError` if the layout is ambiguous."""
+    """Yield an entry for each row. Raise `InvalidRequestError` if the layout is ambiguous."""
     csv.field_size_limit(max(CHARS_MAX, csv.field_size_limit()))
     lines = islice(_lines(stream), options.skip_lines, None)
     start = find_start(lines, options)
     if start is None:
         return
-    # `key, value` announces a space after every delimiter. Elsewhere, spaces are data.
+    # A first line such as `key, value` implies a space after every delimiter. Otherwise, spaces are
+    # data.
     first_line = start.lines[0][1]
     is_spaced = first_line.count(f"{start.delimiter} ") == first_line.count(start.delimiter) > 0
     rows = _rows(start, lines, is_spaced=is_spaced)
@@ -99,7 +100,7 @@ def _rows(start: Start, lines: Iterator[Line], *, is_spaced: bool) -> Iterator[_
 
 
 class _Table:
-    """Turns the rows of one table into records."""
+    """A converter from the rows of one table to records."""
 
     def __init__(
         self,
@@ -126,7 +127,7 @@ class _Table:
         report.description = self._describe(start, is_spaced=is_spaced)
 
     def record(self, cells: list[str]) -> LoadedRecord:
-        """Return the record for a row. Raises `InvalidRequestError`."""
+        """Return the record for a row. Raise `InvalidRequestError` if the row is invalid."""
         if self._is_aligned:
             cells = [cell.rstrip(" ") for cell in cells]
         key = cells[self._key] if self._key < len(cells) else ""

@@ -1,9 +1,9 @@
-"""Finds where a table starts, its delimiter, its header, and its key and value columns.
+"""Detection of a table's first row, delimiter, header, and key and value columns.
 
-The first row is a header if it names the key column. It is data if the table has two
-columns and the first two keys differ only in their digits, as `c1` and `c2` do. Anything else is
-ambiguous and needs an option. Only the lines that the decision requires are read, so that a slow
-pipe is not held up.
+The first row is a header if it names the key column. It is data if the table has two columns and
+the first two keys differ only in their digits, as `c1` and `c2` do. Anything else is ambiguous and
+needs an option. Only the lines that the decision requires are read, so that a slow pipe is not held
+up.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Line = tuple[int, str]
 
 
 class Start(NamedTuple):
-    """The beginning of a table."""
+    """The first lines of a table, with its detected delimiter and header."""
 
     lines: list[Line]
     """The lines that were read ahead, starting with the first row."""
@@ -59,9 +59,9 @@ def trimmed(cells: list[str]) -> list[str]:
 
 
 def find_start(lines: Iterator[Line], options: ReadOptions) -> Start | None:
-    """Read up to the first row. Return None if there is none.
+    """Read up to the first row. Return None if the input has no rows.
 
-    Raises `InvalidRequestError` if the delimiter or the header is ambiguous.
+    Raise `InvalidRequestError` if the delimiter or the header is ambiguous.
     """
     given = options.delimiter or ("\t" if options.format == "tsv" else "")
     seen: list[Line] = []
@@ -96,7 +96,7 @@ def find_start(lines: Iterator[Line], options: ReadOptions) -> Start | None:
 def _header_delimiter(line: Line, delimiters: str, options: ReadOptions) -> str | None:
     """Return the delimiter that splits `line` into cells that name the key or value column."""
     names = [name for name in (options.key, options.value) if name and not name.isdecimal()]
-    # A cell that says `value` is not proof enough: it is common in sample data.
+    # A cell that contains `value` does not prove a header, because it is common in sample data.
     for name in names or ["key"]:
         for delimiter in delimiters:
             cells = split(line[1], delimiter)
@@ -142,7 +142,11 @@ def _only_delimiter(line: Line) -> str:
 
 
 def _no_header(rows: list[Line], given: str, options: ReadOptions) -> InvalidRequestError:
-    splits = [(number, split(text, each)) for number, text in rows for each in given or DELIMITERS]
+    splits = [
+        (number, split(text, delimiter))
+        for number, text in rows
+        for delimiter in given or DELIMITERS
+    ]
     number, cells = next((row for row in splits if len(row[1]) > 1), splits[0])
     for option, name in (("--key", options.key), ("--value", options.value)):
         if name and not name.isdecimal():
@@ -156,7 +160,7 @@ def _no_header(rows: list[Line], given: str, options: ReadOptions) -> InvalidReq
 
 
 def find_columns(first_row: list[str], has_header: bool, options: ReadOptions) -> Columns:
-    """Choose the key and value columns. Raises `InvalidRequestError` if that is ambiguous."""
+    """Choose the key and value columns. Raise `InvalidRequestError` if they are ambiguous."""
     width = len(first_row)
     names = first_row if has_header else [""] * width
     key = _position("--key", options.key, names)
@@ -189,16 +193,18 @@ def find_columns(first_row: list[str], has_header: bool, options: ReadOptions) -
 def _position(option: str, given: str | None, names: list[str]) -> int | None:
     if given and given.isdecimal() and 1 <= int(given) <= max(len(names), _PAIR):
         return int(given) - 1
-    wanted = given or option.removeprefix("--")
-    found = [index for index, name in enumerate(names) if normalized(name) == normalized(wanted)]
-    if len(found) > 1:
+    requested = given or option.removeprefix("--")
+    matches = [
+        index for index, name in enumerate(names) if normalized(name) == normalized(requested)
+    ]
+    if len(matches) > 1:
         raise InvalidRequestError(
-            f"columns {found[0] + 1} and {found[1] + 1} are both named {shown(wanted)}",
+            f"columns {matches[0] + 1} and {matches[1] + 1} are both named {shown(requested)}",
             hint=f"pass the number of the right column to {option}",
         )
-    if given and not found:
+    if given and not matches:
         raise _unknown_column(option, given, names)
-    return found[0] if found else None
+    return matches[0] if matches else None
 
 
 def _unknown_column(option: str, given: str, names: list[str]) -> InvalidRequestError:

@@ -19,7 +19,7 @@ class LoadedRecord(NamedTuple):
     key: str
     """Bytes that are not UTF-8 are represented by surrogate escapes."""
     versions: tuple[bytes | None, ...]
-    """At least one. None is a tombstone."""
+    """The values, of which there is at least one. None is a tombstone."""
 
 
 class RefusedRecordError(InvalidRequestError):
@@ -42,7 +42,7 @@ class Entry(NamedTuple):
 
 
 class ReadOptions(NamedTuple):
-    """How to read the input. Anything left at its default is detected from the content."""
+    """Options for reading the input. Anything left at its default is detected from the content."""
 
     format: str = "auto"
     key: str | None = None
@@ -55,7 +55,7 @@ class ReadOptions(NamedTuple):
 
 @dataclass
 class InputReport:
-    """How the input was interpreted. The readers fill this in as they go."""
+    """A description of how the input was interpreted, which the readers fill in."""
 
     format: str = ""
     description: str = ""
@@ -65,7 +65,7 @@ class InputReport:
     value_column: int | None = None
     ignored_fields: set[str] = field(default_factory=set)
     warnings: dict[str, str] = field(default_factory=dict)
-    """Each warning with its hint."""
+    """A mapping from each warning to its hint."""
 
 
 def normalized(name: str) -> str:

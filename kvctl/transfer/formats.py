@@ -1,4 +1,4 @@
-"""Detects the format of an input from its content and hands it to the right reader."""
+"""Detection of an input's format from its content, and dispatch to the matching reader."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def read_entries(
 ) -> Iterator[Entry]:
     """Yield an entry for each record of the input, and describe its format in `report`.
 
-    Raises `InvalidRequestError` if the input as a whole is unreadable or ambiguous.
+    Raise `InvalidRequestError` if the entire input is unreadable or ambiguous.
     """
     chunks = as_utf8(chunks, options.encoding, file)
     has_table_options = bool(options.header is not None or options.delimiter or options.skip_lines)
@@ -34,19 +34,19 @@ def read_entries(
         raise InvalidRequestError(
             "--header, --no-header, --delimiter and --skip-lines apply only to CSV and TSV"
         )
-    sample, verdict = b"", None
+    sample, use_csv = b"", None
     if options.format != "auto" or has_table_options:
-        verdict = is_table or has_table_options
-    while verdict is None or (not verdict and not sample.strip()):
+        use_csv = is_table or has_table_options
+    while use_csv is None or (not use_csv and not sample.strip()):
         chunk = next(chunks, None)
         sample += chunk or b""
         is_last = chunk is None or len(sample) > _SAMPLE_BYTES_MAX
-        if verdict is None:
-            verdict = _is_table(sample, is_complete=is_last)
+        if use_csv is None:
+            use_csv = _is_table(sample, is_complete=is_last)
         if is_last:
             break
     stream = as_stream(chain([sample], chunks))
-    if verdict:
+    if use_csv:
         yield from read_csv(stream, options, report)
     else:
         yield from read_json(stream, options, report, is_array=sample.lstrip().startswith(b"["))

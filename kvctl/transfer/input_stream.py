@@ -1,4 +1,4 @@
-"""Reads a file or pipe as UTF-8 chunks, without waiting for more input than is available."""
+"""Reading of a file or pipe as UTF-8 chunks, without waiting for more input than is available."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from kvctl_node.errors import InvalidRequestError
 CHUNK_BYTES = 64 * 1024
 IDLE_INTERVAL_S = 0.1
 _SIGNATURE_BYTES = 6
-"""Enough to recognize a byte order mark or a compression format."""
+"""The number of bytes needed to recognize a byte order mark or a compression format."""
 _DECOMPRESSORS = {
     "compressed with gzip": "gzip -dc",
     "compressed with zstd": "zstd -dc",
@@ -32,7 +32,7 @@ def read_chunks(stream: IO[bytes], on_idle: Callable[[], None]) -> Iterator[byte
     read = getattr(stream, "read1", stream.read)
     try:
         descriptors = [stream.fileno()]
-    except io.UnsupportedOperation:  # an in-memory stream never blocks
+    except io.UnsupportedOperation:  # An in-memory stream never blocks.
         descriptors = []
     while True:
         timeout_s = 0.0
@@ -48,7 +48,7 @@ def read_chunks(stream: IO[bytes], on_idle: Callable[[], None]) -> Iterator[byte
 def as_utf8(chunks: Iterator[bytes], encoding: str | None, file: str) -> Iterator[bytes]:
     """Transcode to UTF-8 from `encoding`, or from the Unicode encoding that the input starts in.
 
-    UTF-8 input is not validated, so that an invalid byte affects only one record. Raises
+    UTF-8 input is not validated, so that an invalid byte affects only one record. Raise
     `InvalidRequestError` if the input is not text or cannot be decoded.
     """
     start = b""
@@ -75,10 +75,10 @@ def _not_text(kind: str, start: bytes, file: str) -> InvalidRequestError:
         return InvalidRequestError(
             "the input is a spreadsheet, not text", hint="save the sheet as CSV and load that file"
         )
-    words = _DECOMPRESSORS[kind].split() + [file] * (file != "-")
+    argv = _DECOMPRESSORS[kind].split() + [file] * (file != "-")
     return InvalidRequestError(
         f"the input is {kind}, not UTF-8 text",
-        hint=f"decompress it first: `{command(*words)} | kvctl load`",
+        hint=f"decompress it first: `{command(*argv)} | kvctl load`",
     )
 
 

@@ -1,6 +1,6 @@
-"""Reads JSON input. The first object determines which of these formats it has:
+"""The reader for JSON input. The first object determines which of these formats it has:
 
-* kvctl's own records (`record_lines`);
+* kvctl's own records (`jsonl`);
 * arbitrary objects, with the fields that `--key` and `--value` name (`json_objects`);
 * one object that maps keys to values (`json_map`);
 * an export of etcd or Consul (`store_exports`).
@@ -31,7 +31,7 @@ _DESCRIPTIONS = {
 def read_json(
     stream: IO[bytes], options: ReadOptions, report: InputReport, *, is_array: bool
 ) -> Iterator[Entry]:
-    """Yield an entry for each record. `is_array` says whether the input starts with `[`."""
+    """Yield an entry for each record. `is_array` is True if the input starts with `[`."""
     texts = read_lines(stream)
     first = next(texts, None)
     if first is None:
@@ -75,7 +75,7 @@ def _fields_if_valid(text: bytes | None) -> Fields | None:
     try:
         return fields_of(text or b"")
     except InvalidRequestError:
-        return None  # reported when the text is parsed as a record
+        return None  # The error is reported when the text is parsed as a record.
 
 
 def _entries(texts: Iterable[Text], parse: Callable[[bytes], _Records]) -> Iterator[Entry]:

@@ -1,4 +1,4 @@
-"""Reads a JSON object that maps keys to values, such as `{"a": "1", "b": "2"}`."""
+"""The reader for a JSON object that maps keys to values, such as `{"a": "1", "b": "2"}`."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def _resembles_record_field(name: str) -> bool:
 
 
 def parse_map(text: bytes) -> Iterator[LoadedRecord | InvalidRequestError]:
-    """Yield a record or an error for each member. Raises `InvalidRequestError` for bad JSON."""
+    """Yield a record or an error for each member. Raise `InvalidRequestError` for invalid JSON."""
     for key, raw in fields_of(text).items():
         try:
             value = value_text(raw)

@@ -1,4 +1,4 @@
-"""Reads arbitrary JSON objects, using the fields that `--key` and `--value` name."""
+"""The reader for arbitrary JSON objects, using the fields that `--key` and `--value` name."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from kvctl_node.errors import InvalidRequestError
 def parse_object(text: bytes, key_field: str, value_field: str | None) -> LoadedRecord:
     """Return the record for one object. Without `value_field`, the value is the object itself.
 
-    Raises `InvalidRequestError`.
+    Raise `InvalidRequestError` if the object is invalid or lacks one of the fields.
     """
     fields = fields_of(text)
     key = key_text(_field(fields, key_field, "--key"))

@@ -1,16 +1,16 @@
-"""The lines of `load` and `dump`: one record each, every byte of a value preserved.
+"""The JSON Lines format of `load` and `dump`, which preserves every byte of a value.
 
     {"key":"user:1","value":"alice","enc":"utf-8"}
     {"key":"photo","value":"/9j/4AAQ...","enc":"base64"}
     {"key":"cart:7","siblings":[{"value":"a","enc":"utf-8","deleted":false,...},{...}]}
     {"key_base64":"/wA=","value":"a","enc":"utf-8"}
 
-The last one is of another store, whose keys may be no text. It has no `key`, so that whoever does
-not know such keys refuses it.
+The last form is for external stores, whose keys may not be UTF-8. It omits `key` so that a reader
+without support for binary keys rejects the record.
 
-`load` also reads what `get`, `scan` and `conflicts` print with `-o jsonl`: the fields are the same.
-It ignores unknown fields, with one warning for each name. How the records are laid out doesn't
-matter (`kvctl.text.json_stream`).
+`load` also reads the `-o jsonl` output of `get`, `scan` and `conflicts`, which has the same fields.
+It ignores unknown fields, with one warning per name. Records do not have to be one per line (see
+`kvctl.text.json_stream`).
 
 A key that is a number, or a value that is not a string, is stored as its JSON text. Numbers are
 never parsed, so they keep every digit.
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from kvctl.client import GetResult
 
 LINE_BYTES_MAX = 128 * 1024 * 1024
-"""A longer line is refused, because a line has to fit into memory."""
+"""The maximum length of a line, which has to fit in memory."""
 _HINT = 'write each record as {"key": "...", "value": "..."}'
 _NO_VALUE_HINT = (
     "name the value's field with --value, or pass `--key key` to store entire objects, or "
@@ -68,7 +68,7 @@ class _RecordLine(_Content):
 
 
 class _BareLine(_RecordLine, forbid_unknown_fields=True):
-    """Most lines: they have no other fields."""
+    """A record without unknown fields, which is the common case and the fast path."""
 
 
 _decoder = msgspec.json.Decoder(_RecordLine)
@@ -80,9 +80,9 @@ _PRINTED_ONLY = {"found", "context", "coordinator", "replied", "degraded", "expl
 
 
 def parse_record(line: bytes, ignored: set[str] | None = None) -> LoadedRecord:
-    """The record in a line. Raises `InvalidRequestError`.
+    """Parse one record. Raise `InvalidRequestError` if it is invalid.
 
-    Names of fields that no record has are added to `ignored`.
+    The names of unknown fields are added to `ignored`.
     """
     key, record = _record_in(line, set() if ignored is None else ignored)
     if record.siblings is None:
@@ -94,34 +94,38 @@ def parse_record(line: bytes, ignored: set[str] | None = None) -> LoadedRecord:
         raise RefusedRecordError(key, "the record has an empty list of siblings")
     if record.value != _NULL:
         raise RefusedRecordError(key, "a record cannot have both a value and siblings")
-    return LoadedRecord(key, tuple(_version(key, each) for each in record.siblings))
+    return LoadedRecord(key, tuple(_version(key, sibling) for sibling in record.siblings))
 
 
 def parse_kept(line: bytes) -> tuple[str, KeptObject]:
-    """The key in a line of a backup, and its versions with their clock.
+    """Return the key in a backup line, and its siblings with their vector clock.
 
-    Raises `InvalidRequestError`.
+    Raise `InvalidRequestError` if the line is invalid or lacks version information.
     """
     key, record = _record_in(line, set())
     siblings = record.siblings or []
-    dots = [one.dot for one in siblings if one.dot is not None]
+    dots = [sibling.dot for sibling in siblings if sibling.dot is not None]
     if not siblings or len(dots) < len(siblings):
         raise RefusedRecordError(key, "invalid backup record: version information is missing")
-    found = zip(dots, siblings, strict=True)
-    versions = tuple((*dot, _version(key, one)) for dot, one in sorted(found, key=itemgetter(0)))
+    dotted = zip(dots, siblings, strict=True)
+    versions = tuple(
+        (*dot, _version(key, sibling)) for dot, sibling in sorted(dotted, key=itemgetter(0))
+    )
     return key, KeptObject(dict(siblings[0].version), versions)
 
 
 def kept_of(result: GetResult) -> KeptObject | None:
-    """The same of a key as it is in the cluster; None if it is not found."""
+    """Convert a read result to the form that a backup stores, or None if the key is missing."""
     siblings = result.siblings
     if not siblings:
         return None
-    return KeptObject(dict(siblings[0].version), tuple((*one.dot, one.value) for one in siblings))
+    return KeptObject(
+        dict(siblings[0].version), tuple((*sibling.dot, sibling.value) for sibling in siblings)
+    )
 
 
 def decoded(text: bytes | msgspec.Raw, decoder: msgspec.json.Decoder[T]) -> T:
-    """Decode JSON text. Raises `InvalidRequestError`."""
+    """Decode JSON text. Raise `InvalidRequestError` if it is invalid."""
     try:
         return decoder.decode(text)
     except UNREADABLE as error:
@@ -129,12 +133,12 @@ def decoded(text: bytes | msgspec.Raw, decoder: msgspec.json.Decoder[T]) -> T:
 
 
 def fields_of(text: bytes) -> Fields:
-    """Return the members of a JSON object. Raises `InvalidRequestError`."""
+    """Return the members of a JSON object. Raise `InvalidRequestError` for any other input."""
     return decoded(text, _fields_decoder)
 
 
 def key_text(raw: msgspec.Raw) -> str:
-    """Return a JSON string or number as a key. Raises `InvalidRequestError`."""
+    """Return a JSON string or number as a key. Raise `InvalidRequestError` for any other type."""
     text = bytes(raw)
     if text[:1] not in b'"-0123456789':
         raise InvalidRequestError("invalid record: the key must be a string or a number")
@@ -144,7 +148,8 @@ def key_text(raw: msgspec.Raw) -> str:
 def value_text(raw: bytes | msgspec.Raw) -> str | None:
     """Return the content of a JSON string, None for null, or the JSON text of anything else.
 
-    Text that spans several lines is compacted into one. Raises `InvalidRequestError`.
+    Text that spans several lines is compacted into one. Raise `InvalidRequestError` if it is
+    invalid.
     """
     text = bytes(raw)
     if text.startswith(b'"'):
@@ -196,7 +201,7 @@ def _key_hint(line: bytes) -> str:
     names = list(fields_of(line))
     spelled = {normalized(name): name for name in names}
     if "key" in names:
-        return ""  # the key is null
+        return ""  # The key is null.
     if "key" in spelled and "value" in spelled:
         return f"pass `{command('--key', spelled['key'], '--value', spelled['value'])}`"
     return (
@@ -223,7 +228,7 @@ def _bytes_in(key: str, one: _Content) -> bytes:
 
 
 def from_base64(key: str, text: str, what: str) -> bytes:
-    """Decode the part of a record that `what` names. Raises `RefusedRecordError`."""
+    """Decode the `part` ("key" or "value") of a record. Raise `RefusedRecordError` if invalid."""
     try:
         return base64.b64decode(text, validate=True)
     except ValueError as error:
@@ -231,7 +236,7 @@ def from_base64(key: str, text: str, what: str) -> bytes:
 
 
 def record_document(result: GetResult) -> dict[str, Any]:
-    """The line of a key that was found."""
+    """Return the JSON record for a key that was found."""
     siblings = [version.to_json() for version in result.siblings]
     try:
         key = {"key": result.key.decode()}

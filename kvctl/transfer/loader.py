@@ -1,4 +1,4 @@
-"""Records on their way into a store, and what becomes of them."""
+"""Bulk loading of records into a store, with a count of each outcome."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ if TYPE_CHECKING:
     from kvctl.client import Batch, Client, GetResult, Pending
 
 DOUBTS_MORE = 10
-"""So many writes in doubt, more than can be under way at once, end a load: the nodes are silent."""
+"""How far consecutive unanswered writes may exceed the in-flight limit before a load aborts."""
 REFUSALS_NAMED_MAX = 20
-"""Maximum calls of `on_refusal`. Every failure is still counted in `Loader.problems`."""
+"""The maximum number of `on_rejection` calls. `Loader.problems` still counts every failure."""
 _DETAILS = re.compile(r"""(?<!\w)['"].*['"]|0x[0-9a-f]+|\d+""")
 """The parts of a message that vary between failures with the same cause."""
 
 OnRefusal = Callable[[int, str, StoreError], None]
-"""Told the number of a line, its key if that is known, and why it was not stored."""
+"""A callback that receives a failed record's line number, its key if known, and the error."""
 
 
 class _StopReadingError(Exception):
-    """Unwinds a reader that is waiting for input when the load has to stop."""
+    """Raised to unwind a reader that is waiting for input when the load has to stop."""
 
 
 class Fate:
@@ -44,47 +44,48 @@ class Fate:
 
 
 class Loader:
-    """Submits records to a batch and counts what became of them."""
+    """A bulk writer that submits records to a batch and counts their outcomes."""
 
     silent: ClassVar[tuple[type[StoreError], ...]] = (IndeterminateError,)
-    """Errors of which a long row means that the store is gone."""
+    """The errors that indicate an outage if many occur consecutively."""
     silent_hint = "check `kvctl status` and `kvctl faults` for the cause"
 
     def __init__(self, on_refusal: OnRefusal, *, in_flight: int, w: int | None = None) -> None:
         self.in_flight = in_flight
-        """Requests under way at once."""
+        """The maximum number of requests in flight."""
         self.loaded = 0
-        """Records of which every version was acknowledged."""
+        """The number of records whose versions were all acknowledged."""
         self.refused = 0
         self.indeterminate = 0
         self.differing = 0
-        """Keys that the store has otherwise than they were sent, if that was looked at."""
+        """The number of keys for which verification read back a different value."""
         self.unreachable: ClusterUnreachableError | None = None
-        """Why going on is of no use."""
+        """The error that aborts the load, once the store has become unreachable."""
         self.problems = ProblemSummary()
         self.hints: dict[str, None] = {}
         """The distinct hints for `problems`, in order."""
         self.seconds = 0.0
-        """How long it took to send the records."""
+        """The time spent sending the records."""
         self._on_refusal = on_refusal
         self._w = w
         self._doubts = 0
-        """Writes in a row that ended with one of `silent`."""
+        """The number of consecutive writes that failed with one of `outage_errors`."""
         self._named = 0
         self._batch: Batch | None = None
-        """Set while records are being sent."""
+        """The current batch, or None if no records are being sent."""
         self._is_interrupted = False
         self._silences: set[str] = set()
-        """Messages about writes without an answer, each printed once."""
+        """The messages already reported for indeterminate writes, so that each appears once."""
 
     def load(
         self, client: Client, entries: Iterable[Entry], on_entry: Callable[[int], None]
     ) -> None:
         """Store the records, and call `on_entry` with the size of each.
 
-        Raises `ClusterUnreachableError` if the nodes stop responding, or `IndeterminateError` if
-        records may have been stored by then. Raises `KeyboardInterrupt` after `interrupt`, and
-        `InvalidRequestError` if the input becomes unreadable. Either way, the counts are accurate.
+        Raise `ClusterUnreachableError` if the nodes stop responding, or `IndeterminateError` if
+        records may have been stored by then. Raise `KeyboardInterrupt` after `interrupt`, and
+        `InvalidRequestError` if the input becomes unreadable. The counts are accurate in every
+        case.
         """
         began_s = time.monotonic()
         taken, unreadable = 0, None
@@ -104,7 +105,7 @@ class Loader:
                         if self.unreachable is not None:
                             break
                 except InvalidRequestError as error:
-                    unreadable = error  # raised once the writes in flight have finished
+                    unreadable = error  # Raise it after the writes in flight have finished.
         finally:
             self._batch = None
             self.seconds = time.monotonic() - began_s
@@ -140,32 +141,32 @@ class Loader:
         batch.wait()
 
     def finish(self, client: Client) -> None:
-        """Called when all are sent and answered."""
+        """Run after every write has completed. Subclasses can override this hook."""
 
     def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
-        """Send its versions."""
+        """Submit a write for each version of the record on line `number`."""
         key, versions = record
-        fate = Fate(len(versions))
-        on_done = partial(self.on_done, number, key, fate)
+        progress = Fate(len(versions))
+        on_done = partial(self.on_done, number, key, progress)
         try:
-            if len(versions) > 1:  # the first supersedes what is there, so all have to be good
+            if len(versions) > 1:  # The first write replaces the stored value, so validate all.
                 for value in versions:
                     batch.check(key, value)
                 batch.check_siblings(versions)
-            for place, value in enumerate(versions):
-                if fate.failed:
-                    return  # while the others waited for room
-                joins = place > 0
+            for index, value in enumerate(versions):
+                if progress.failed:
+                    return  # An earlier version failed while this one waited for room.
+                joins = index > 0
                 if value is None:
                     batch.delete(key, blind=joins, joins=joins, w=self._w, on_done=on_done)
                 else:
                     batch.put(key, value, blind=joins, joins=joins, w=self._w, on_done=on_done)
-        except InvalidRequestError as error:  # over a limit: nothing was sent
-            fate.failed = True
+        except InvalidRequestError as error:  # The record exceeds a limit, so nothing was sent.
+            progress.failed = True
             self.refuse(number, key, error)
 
     def on_done(self, number: int, key: str, fate: Fate, pending: Pending) -> None:
-        """A version has its answer, or none."""
+        """Count the outcome of the write of one version."""
         error = pending.error
         self._doubts = self._doubts + 1 if isinstance(error, self.silent) else 0
         if self._doubts > self.in_flight + DOUBTS_MORE and self.unreachable is None:
@@ -186,7 +187,7 @@ class Loader:
             self.refuse(number, key, error)
 
     def refuse(self, number: int, key: str, error: StoreError) -> None:
-        """Count and name a record that was not stored, or may not have been."""
+        """Count and report a record that was not stored, or may not have been."""
         if not isinstance(error, ClusterUnreachableError):
             message = f"{error.message} (at key {shown(key)})" if key else error.message
             is_new = self.problems.add(number, message, cause=_DETAILS.sub("", error.message))
@@ -200,14 +201,14 @@ class Loader:
         else:
             self.refused += 1
         if isinstance(error, ClusterUnreachableError):
-            self.unreachable = self.unreachable or error  # said once, at the end
+            self.unreachable = self.unreachable or error  # It is reported once, at the end.
             return
         if self._named < REFUSALS_NAMED_MAX:
             self._named += 1
             self._on_refusal(number, key, error)
 
     def _cut_short(self, unreachable: ClusterUnreachableError) -> StoreError:
-        """The error at the end, when no node answered any more."""
+        """Return the error to raise for a load that ended because the store became unreachable."""
         if not self.indeterminate:
             return unreachable
         return IndeterminateError(
@@ -220,7 +221,7 @@ class Loader:
         return {"loaded": self.loaded, "refused": self.refused, "indeterminate": self.indeterminate}
 
     def summary(self) -> str:
-        """The same as a sentence."""
+        """Return the counts and the duration as a status line."""
         records = "1 record" if self.loaded == 1 else f"{self.loaded} records"
         parts = [f"{records} loaded in {format_duration(max(self.seconds, 0.001))}"]
         if self.refused:
@@ -236,13 +237,15 @@ def _joined(hint: str, other: str) -> str:
 
 
 def delete_found(client: Client, found: Iterable[GetResult], *, w: int | None = None) -> int:
-    """Delete the versions that a scan found; of how many keys. Raises the first failure.
+    """Delete the versions that a scan returned, and return the number of keys.
 
-    A scan asks all nodes. A delete by key asks a read quorum, which may not have them yet.
+    Each delete uses the scan's causal context, because a scan queries all nodes, whereas a plain
+    delete reads from a quorum that may not have those versions yet. Raise the error of the first
+    delete that failed.
     """
-    contexts = {one.key: one.context for one in found}
+    contexts = {result.key: result.context for result in found}
     with client.batch() as batch:
         deletes = [batch.delete(key, context=context, w=w) for key, context in contexts.items()]
-    for one in deletes:
-        one.answered()
+    for pending in deletes:
+        pending.answered()
     return len(deletes)

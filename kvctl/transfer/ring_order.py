@@ -1,8 +1,7 @@
-"""Lines of a file that are read before they are needed.
+"""Read-ahead and sorting of input records by token.
 
-`in_ring_order` puts those next to each other whose keys have the same owners. So what is in flight
-goes to fewer nodes, and they handle together what arrives together. The lines of one key keep their
-order.
+`in_ring_order` groups records whose keys have the same replicas. The requests in flight then go to
+fewer nodes, which can process them in batches. The records of one key keep their order.
 """
 
 from __future__ import annotations
@@ -14,15 +13,15 @@ from kvctl.transfer.entries import Entry, LoadedRecord
 from kvctl_node.ring.partitioner import hash_of
 
 SORTED_LINES = 8192
-"""A thousand partitions get eight lines each, about."""
+"""The number of records sorted at a time: about eight for each of a thousand token ranges."""
 BYTES_MAX = 16 * 1024 * 1024
-"""Of all lines that are read ahead, so that large values take no more memory."""
+"""The limit on the size of a group, which bounds memory use when values are large."""
 
 T = TypeVar("T")
 
 
 def together(items: Iterable[T], items_max: int, size_of: Callable[[T], int]) -> Iterator[list[T]]:
-    """Yield the items in groups that are small enough to read ahead."""
+    """Yield groups of at most `items_max` items, ending a group once it exceeds `BYTES_MAX`."""
     group: list[T] = []
     size_bytes = 0
     for item in items:

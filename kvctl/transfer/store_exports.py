@@ -63,7 +63,7 @@ def warn_if_encoded(fields: Fields, report: InputReport) -> None:
 
 
 def parse_etcd(text: bytes, report: InputReport) -> Iterator[LoadedRecord | InvalidRequestError]:
-    """Yield a record or an error for each pair. Raises `InvalidRequestError` for other JSON."""
+    """Yield a record or an error for each pair. Raise `InvalidRequestError` for other JSON."""
     response = decoded(text, _etcd_decoder)
     if response.kvs and all(pair.value is None for pair in response.kvs):
         raise InvalidRequestError(
@@ -84,7 +84,7 @@ def parse_etcd(text: bytes, report: InputReport) -> Iterator[LoadedRecord | Inva
 
 
 def parse_consul(text: bytes) -> list[LoadedRecord]:
-    """Return the record for one exported pair. Raises `InvalidRequestError`."""
+    """Return the record for one exported pair. Raise `InvalidRequestError` if it is invalid."""
     pair = decoded(text, _consul_decoder)
     key = pair.key or pair.api_key
     if key is None:
