@@ -1,8 +1,8 @@
-"""kvctl commands shown in hints, notes and dialogs: pasted into a shell, each does what it says.
+"""Construction of the kvctl commands that hints, notes and dialogs suggest.
 
-A key in a shown command is quoted, and operands that begin with a dash stand behind `--`. If the
-running command was given its cluster with `-c`, the shown one names it too; without `-c` it would
-go to another cluster. A command is shown whole or not at all.
+A suggested command must work when pasted into a shell. Keys are quoted, and operands that start
+with a dash follow `--`. If the running command selected its cluster with `-c`, the suggestion does
+too, since it would otherwise target a different cluster. A command is never truncated.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from kvctl.text.escaping import command
 
 CLUSTERLESS = frozenset({"ls", "doctor", "demo", "run", "completion", "help", "version", "schema"})
-"""Commands that are about no single cluster, or about one of their own."""
+"""Commands that do not target a single cluster, or that create their own."""
 
 QUOTED = r"""(?<!\w)(?:\$'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*")"""
 """Pattern for a shell-quoted string. An apostrophe after a letter (node's) does not start one."""
@@ -27,27 +27,27 @@ _QUOTED_OR_COMMAND = re.compile(
 
 
 _FORMAT = re.compile(r"(?:\A|\0)(?:-[fq]*o|--output)[\0=]?([a-z]+)(?=\0|\Z)")
-"""`-o json`, also behind flags of one letter: `-qo json`."""
+"""Matches `-o FORMAT` in NUL-separated arguments, including combined flags such as `-qo json`."""
 
 
 def command_words(
     name: str, arguments: Sequence[str] = (), options: Sequence[str] = ()
 ) -> tuple[str, ...]:
-    """The words after `kvctl`; arguments that begin with a dash go behind `--`."""
+    """Return the arguments that follow `kvctl`, using `--` if an operand starts with a dash."""
     if any(argument.startswith("-") for argument in arguments):
         return (*name.split(), *options, "--", *arguments)
     return (*name.split(), *arguments, *options)
 
 
 def kvctl_command(name: str, *operands: str, options: Sequence[str] = ()) -> str:
-    """`kvctl NAME OPERANDS OPTIONS`, quoted."""
+    """Return the shell-quoted command `kvctl NAME OPERANDS OPTIONS`."""
     return command("kvctl", *command_words(name, operands, options))
 
 
 def command_line(words: Sequence[str], cluster: str = "") -> str:
-    """The whole command; `cluster` is named if there is one.
+    """Return a shell-quoted kvctl command, with `-c CLUSTER` if `cluster` is given.
 
-    Returns "" if there are no words, or none a shell can pass: no argument holds a NUL.
+    Return "" if `words` is empty or contains a NUL character, which a shell cannot pass.
     """
     if not words or any("\0" in word for word in words):
         return ""
@@ -55,29 +55,29 @@ def command_line(words: Sequence[str], cluster: str = "") -> str:
 
 
 def of_cluster(cluster: str) -> tuple[str, ...]:
-    """The option that names a cluster; none for ""."""
+    """Return the arguments `-c CLUSTER`, or an empty tuple if `cluster` is empty."""
     return ("-c", cluster) if cluster else ()
 
 
 def for_cluster(text: str, cluster: str | None, known: Sequence[str]) -> str:
-    """The text with `-c CLUSTER` in each of its commands; as it is if no cluster was named.
+    """Insert `-c CLUSTER` into each kvctl command in `text`, unless `cluster` is None.
 
-    `known` are the names of all commands: `kvctl keeps it` is prose. A command that names a cluster
-    itself is left alone.
+    `command_names` distinguishes commands from prose such as "kvctl keeps it". Commands that
+    already select a cluster are left unchanged.
     """
     if cluster is None:
         return text
 
-    def named(match: re.Match[str]) -> str:
+    def add_option(match: re.Match[str]) -> str:
         name = match["name"]
         if name is None or name in CLUSTERLESS or name not in known:
             return match[0]
         return command("kvctl", "-c", cluster) + " "
 
-    return _QUOTED_OR_COMMAND.sub(named, text)
+    return _QUOTED_OR_COMMAND.sub(add_option, text)
 
 
 def wants_json(words: Sequence[str]) -> bool:
-    """Whether the command line asks for JSON. It is not parsed, since it may be invalid."""
+    """Return True if the arguments request JSON output. They need not be a valid command line."""
     options = list(words)[: words.index("--") if "--" in words else None]
     return _FORMAT.findall("\0".join(options))[-1:] in (["json"], ["jsonl"])

@@ -1,7 +1,7 @@
-"""Durations and shares as people write them: `200ms`, `5s`, `10m`, `1h30m`, `10%`.
+"""Human-friendly durations and percentages: `200ms`, `5s`, `10m`, `1h30m`, `10%`.
 
-A number without a unit means seconds, and is refused where it could be taken for milliseconds.
-Zero, negative numbers and other spellings are refused.
+A number without a unit means seconds, and is rejected where it could be mistaken for milliseconds.
+Zero, negative numbers and other formats are also rejected.
 """
 
 from __future__ import annotations
@@ -18,9 +18,10 @@ DURATION_MAX_S = 365 * 86400.0
 
 
 def parse_duration(text: str, *, option: str, bare: bool = True) -> float:
-    """Seconds in `text`; `option` names it in the error (`InvalidRequestError`, exit code 2).
+    """Parse a duration into seconds.
 
-    `bare`: whether a number without a unit is taken, as seconds.
+    If `bare` is true, a number without a unit is accepted as seconds. Invalid input raises
+    `InvalidRequestError` (exit code 2) with a message that names `option`.
     """
     stripped = text.strip().lower()
     if _NUMBER.fullmatch(stripped):
@@ -44,13 +45,13 @@ def parse_duration(text: str, *, option: str, bare: bool = True) -> float:
 
 
 def parse_share(text: str, *, option: str) -> float:
-    """`10%` as a fraction. Raises `InvalidRequestError`.
+    """Parse a percentage such as `10%` into a fraction, or raise `InvalidRequestError`.
 
-    The percent sign is required, because a bare 1 could mean 1 % or 100 %.
+    The percent sign is required, because a bare 1 could mean 1% or 100%.
     """
     number = text.strip().removesuffix("%")
-    is_share = text.strip().endswith("%") and _NUMBER.fullmatch(number)
-    if not is_share or not 0 < float(number) <= 100:
+    is_percentage = text.strip().endswith("%") and _NUMBER.fullmatch(number)
+    if not is_percentage or not 0 < float(number) <= 100:
         raise InvalidRequestError(
             f"{option} must be a percentage, not {text!r}",
             hint=f"use a positive number up to 100 with a percent sign, such as {option} 10%",
@@ -59,7 +60,7 @@ def parse_share(text: str, *, option: str) -> float:
 
 
 def format_duration(seconds: float) -> str:
-    """A duration for people, in the largest unit that keeps it short: `350ms`, `2.5s`, `3m20s`."""
+    """Format a duration compactly, such as `350ms`, `2.5s` or `3m20s`."""
     if seconds < 1:
         return f"{seconds * 1000:.0f}ms"
     if seconds < 60:

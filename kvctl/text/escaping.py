@@ -1,12 +1,12 @@
-r"""Stored text made safe to show: nothing in a key or value may drive the reader's terminal.
+"""Escaping that prevents stored keys and values from controlling the user's terminal.
 
-A key may hold anything: an escape sequence that clears the screen, a newline that breaks a row, a
-right-to-left override that reorders one. `printable` shows such characters by their code, and is
-applied on every path to a terminal: tables, notes, errors, logs, the dashboard. What goes to a pipe
-as data stays as it is.
+A key can contain anything: an escape sequence that clears the screen, a newline that breaks a table
+row, or a right-to-left override that reorders a row. `escape_unprintable` replaces such characters
+with escape sequences. It is applied on every path to a terminal, including tables, notes, errors,
+logs and the dashboard. Data written to a pipe is not escaped.
 
-`quoted` and `command` write commands that are shown to be pasted: what a shell makes of them is
-what was meant, whatever a key contains.
+`shell_quote` and `shell_join` build commands that are safe to paste into a shell, whatever a key
+contains.
 """
 
 from __future__ import annotations
@@ -15,38 +15,38 @@ import shlex
 
 _NAMED = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}
 _BYTE_FIRST, _BYTE_LAST = 0xDC80, 0xDCFF
-"""Where `surrogateescape` keeps bytes that are not UTF-8."""
+"""The range of code points that `surrogateescape` uses for invalid UTF-8 bytes."""
 
 
 def printable(text: str, *, keep: str = "") -> str:
-    r"""The text on one line, with `\t`, `\n`, `\x1b`, `\u202e` in place of what cannot be printed.
+    r"""Replace unprintable characters with escapes such as `\t`, `\n`, `\x1b` and `\u202e`.
 
-    Text without such characters is returned as it is; a backslash stays a backslash. Characters in
-    `keep` stay, too: the tabs and newlines of a layout that is our own.
+    Backslashes are not escaped. Neither are the characters in `keep`, which lets callers preserve
+    the tabs and newlines of their own layout.
     """
     if text.isprintable():
         return text
-    return "".join(one if one.isprintable() or one in keep else code_of(one) for one in text)
+    return "".join(char if char.isprintable() or char in keep else code_of(char) for char in text)
 
 
 def printable_json(document: str) -> str:
-    r"""A JSON document that decodes to the same and whose strings hide nothing: `\u202e`."""
+    r"""Return an equivalent JSON document with unprintable characters escaped, as in `\u202e`."""
     if document.isprintable():
         return document
-    return "".join(one if one.isprintable() else _json_code_of(one) for one in document)
+    return "".join(char if char.isprintable() else _json_code_of(char) for char in document)
 
 
 def _json_code_of(character: str) -> str:
-    # JSON knows sixteen bits only: what is beyond them is written as a surrogate pair.
+    # JSON escapes hold 16 bits, so larger code points are written as surrogate pairs.
     units = character.encode("utf-16-be", "surrogatepass")
-    return "".join(f"\\u{units[at : at + 2].hex()}" for at in range(0, len(units), 2))
+    return "".join(f"\\u{units[offset : offset + 2].hex()}" for offset in range(0, len(units), 2))
 
 
 def code_of(character: str) -> str:
-    r"""What stands for a character that cannot be printed.
+    r"""Return the escape sequence for an unprintable character.
 
-    `\x` is always one byte, as the text is stored in UTF-8: `\xc2\x9b` is the control character
-    U+009B, and `\x9b` a byte that is no character.
+    `\x` always denotes one byte of the stored UTF-8 text: `\xc2\x9b` is the control character
+    U+009B, whereas `\x9b` is an invalid byte.
     """
     if character in _NAMED:
         return _NAMED[character]
@@ -57,17 +57,17 @@ def code_of(character: str) -> str:
 
 
 def quoted(word: str) -> str:
-    r"""One word of a shown command, as a POSIX shell reads it: `it's` becomes `'it'"'"'s'`.
+    """Quote one argument for a POSIX shell, so that `it's` becomes `'it'"'"'s'`.
 
-    A word with unprintable characters is written as `$'...'`, which bash, zsh and ksh read.
+    An argument with unprintable characters uses `$'...'` quoting, which bash, zsh and ksh support.
     """
     if word.isprintable():
         return shlex.quote(word)
-    return "$'" + "".join(_ansi_c(one) for one in word) + "'"
+    return "$'" + "".join(_ansi_c(char) for char in word) + "'"
 
 
 def command(*words: str) -> str:
-    """A command line that can be pasted; the words are quoted where needed."""
+    """Join arguments into a shell command line, quoting them where necessary."""
     return " ".join(quoted(word) for word in words)
 
 
@@ -78,5 +78,5 @@ def _ansi_c(character: str) -> str:
         return character
     if character in _NAMED:
         return _NAMED[character]
-    # Three octal digits a byte: unlike \xHH, they never swallow the digits that follow.
+    # Use three octal digits per byte. Unlike \xHH, they cannot absorb a following digit.
     return "".join(f"\\{byte:03o}" for byte in character.encode("utf-8", "surrogateescape"))

@@ -1,21 +1,22 @@
-"""The JSON objects in a stream, however its writer has laid them out.
+"""A splitter that extracts the JSON objects from a stream, regardless of their layout.
 
-    {"key":"a","value":"1"}          one a line: JSON Lines
+    {"key":"a","value":"1"}          one per line (JSON Lines)
     {
-      "key": "a",                    over several lines, as `jq` writes them
+      "key": "a",                    pretty-printed, as by `jq`
       "value": "1"
     }
-    [{"key":"a","value":"1"},        in an array, of any size
+    [{"key":"a","value":"1"},        in an array of any size
      {"key":"b","value":"2"},]
 
-Objects follow one another; commas and brackets between them say nothing more. So they are read one
-by one, and memory is bounded by the largest of them. Lines that end with a carriage return, marks
-at the start of files that were joined, and other encodings of Unicode are no obstacle.
+Commas and brackets between objects are ignored. Objects are read one at a time, so memory use is
+bounded by the largest object. CRLF line endings, byte order marks from concatenated files, UTF-16
+and UTF-32 are all accepted.
 
-**Damage stays where it is.** An object ends with its last bracket. One that lacks a bracket would
-take all that follows for its own; it ends where a line begins as it did, with as many blanks before
-the bracket. In a list such a line may also be an item, as where nothing is indented: then it counts
-only if the object turns out to have no end. What belongs to no object is told too, line by line.
+**A malformed object does not affect the objects after it.** An object normally ends at its closing
+brace. If that brace is missing, the object ends at the next line that opens a brace at the same
+indentation. Inside a list, such a line could also be a list item (for example in unindented input),
+so it is used as the boundary only if the object is never closed. Text outside any object is yielded
+too, one line at a time.
 """
 
 from __future__ import annotations
@@ -32,56 +33,62 @@ import msgspec
 from kvctl_node.config.parsing import UNREADABLE, mended_json, unicode_encoding
 
 PIECE_BYTES = 16 * 1024 * 1024
-"""At most so much of a line is read at once."""
+"""The maximum number of bytes of a line to read in one call."""
 
 Text = tuple[int, bytes | None]
-"""The number of the line where it begins, and its bytes unless there are too many."""
+"""The starting line number and bytes of a fragment of input. The bytes are None if oversized."""
 
 UNCLOSED = b"["
-"""The text that stands for an array whose end never came."""
+"""The sentinel fragment that reports an unterminated array."""
 
 _BETWEEN = re.compile(rb"(?:[\s,\]}\x1e]|\xef\xbb\xbf|\[(?=\s*(?:[{\]]|\Z)))*")
-"""What may stand between two objects: also the mark of JSON text sequences, which `jq --seq`
-writes, and what is left of a damaged one."""
+"""Matches what can appear between objects. This includes the record separator that `jq --seq`
+writes and the stray closing brackets of a malformed object.
+"""
 _TOKEN = re.compile(
     rb'"[^"\\\n]*+(?:\\.[^"\\\n]*+)*+(?P<closed>"?)|[][{}]|\n(?P<indent>[ \t]*),?(?={)'
 )
-"""A string, a bracket, or the beginning of a line that may be that of the next object."""
+"""Matches a string, a bracket, or the start of a line that may begin the next object."""
 _OPENS = {b"{": 1, b"}": -1}
 _OPENS_LIST = {b"[": 1, b"]": -1}
 _whole = msgspec.json.Decoder(msgspec.Raw)
 
 
 def json_texts(stream: IO[bytes], *, bytes_max: int, whole: bool = False) -> Iterator[Text]:
-    """Every object, and every line that belongs to none; None for what is longer than `bytes_max`.
+    """Yield each JSON object in the stream, and each line that is outside any object.
 
-    An object that lacks little to be JSON is given as such (`mended_json`). If the stream has to be
-    `whole` and ends between the objects of an array, the last text is `UNCLOSED`. Raises
-    `ForeignEncodingError` if it is no text, and `UnicodeDecodeError` if it is damaged UTF-16 or
-    UTF-32.
+    A fragment longer than `bytes_max` is yielded with None in place of its bytes. An object that is
+    almost valid JSON is repaired with `mended_json`. If `require_complete` is true and the stream
+    ends between the objects of an array, the last fragment is `UNCLOSED`.
+
+    Raises `ForeignEncodingError` if the stream is not text, and `UnicodeDecodeError` if it is
+    invalid UTF-16 or UTF-32.
     """
-    held = _Held(bytes_max)
-    number = 1
-    for piece in _pieces(stream, min(PIECE_BYTES, bytes_max + 1)):
-        if held.is_empty and piece.startswith(b"{") and _is_whole(piece):
-            yield number, piece
+    buffer = _Held(bytes_max)
+    line = 1
+    for chunk in _pieces(stream, min(PIECE_BYTES, bytes_max + 1)):
+        if buffer.is_empty and chunk.startswith(b"{") and _is_whole(chunk):
+            yield line, chunk
         else:
-            held.add(piece, number)
-            yield from held.texts()
-        number += piece.count(b"\n")
-    yield from held.texts(is_end=True)
-    if whole and held.arrays:
-        yield held.first_array_line, UNCLOSED
+            buffer.add(chunk, line)
+            yield from buffer.texts()
+        line += chunk.count(b"\n")
+    yield from buffer.texts(is_end=True)
+    if whole and buffer.arrays:
+        yield buffer.first_array_line, UNCLOSED
 
 
 def _pieces(stream: IO[bytes], bytes_max: int) -> Iterator[bytes]:
-    """The lines in UTF-8, long ones in pieces. What ends a line may come with the next one."""
+    """Yield the stream's lines as UTF-8, splitting long lines into chunks.
+
+    A line terminator may arrive at the start of the next chunk.
+    """
     first = stream.readline(bytes_max)
     encoding = unicode_encoding(first[:8])
-    pieces = chain([first], iter(partial(stream.readline, bytes_max), b""))
+    chunks = chain([first], iter(partial(stream.readline, bytes_max), b""))
     if not encoding:
-        return pieces
-    return (text.encode() for text in codecs.iterdecode(pieces, encoding))
+        return chunks
+    return (text.encode() for text in codecs.iterdecode(chunks, encoding))
 
 
 def _is_whole(text: bytes) -> bool:
@@ -93,30 +100,34 @@ def _is_whole(text: bytes) -> bool:
 
 
 class _Held:
-    """What was read and not yet given on: the beginning of an object, as a rule."""
+    """Input that has been read but not yet yielded, usually the start of an object."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._bytes = bytearray()
         self._line = 1
-        """Where it begins, and the blanks before it."""
+        """The line number at which the buffer starts. `_indent` is the whitespace before that
+        point.
+        """
         self._indent = b""
         self._skips_line = False
-        """After a text that was too long."""
+        """Whether the rest of the current line is being discarded after an oversized fragment."""
         self._scanned = 0
-        """So much of the object is known, and how many brackets are open there."""
+        """The number of bytes scanned so far. The nesting depths below refer to this offset."""
         self._open = self._open_lists = 0
         self._end_if_damaged = 0
-        """The first line in it that began as it did, and was taken for an item of a list."""
+        """Where to end the object if it is never closed: the offset of the first line that opens a
+        brace at the object's indentation but was treated as a list item.
+        """
         self.arrays = self.first_array_line = 0
-        """How many arrays are open around the objects, and where the outermost begins."""
+        """The number of open top-level arrays, and the line on which the outermost one starts."""
 
     @property
     def is_empty(self) -> bool:
         return not self._bytes and not self._skips_line
 
     def add(self, piece: bytes, line: int) -> None:
-        """More of the stream, which begins in this line."""
+        """Append a chunk of input that starts on the given line."""
         if self._skips_line:
             _, ending, piece = piece.partition(b"\n")
             self._skips_line = not ending
@@ -126,7 +137,7 @@ class _Held:
         self._bytes += piece
 
     def texts(self, *, is_end: bool = False) -> Iterator[Text]:
-        """All that is complete by now; at the end of the stream, everything."""
+        """Remove and yield the complete fragments, or all remaining input if `is_end` is true."""
         while True:
             if not self._scanned:
                 self._drop_between()
@@ -142,35 +153,37 @@ class _Held:
             line, text = self._line, bytes(self._bytes[:end])
             self._drop(end)
             if not text.rstrip().endswith(b"}"):
-                self.arrays = 0  # the closing bracket may be in it, and it is told anyway
+                self.arrays = (
+                    0  # The fragment may hold the closing bracket, and is reported anyway.
+                )
             if len(text.rstrip(b"\r\n")) > self._bytes_max:
                 yield line, None
             else:
                 yield line, text if _is_whole(text) else mended_json(text)
 
     def _drop_between(self) -> None:
-        """Go on to the next object, or whatever it is."""
+        """Discard separators up to the next fragment, tracking array brackets along the way."""
         match = _BETWEEN.match(self._bytes)
-        between = match[0] if match else b""
+        separators = match[0] if match else b""
         if not self.arrays:
-            self.first_array_line = self._line + between.partition(b"[")[0].count(b"\n")
-        self.arrays = max(0, self.arrays + between.count(b"[") - between.count(b"]"))
-        self._drop(len(between))
+            self.first_array_line = self._line + separators.partition(b"[")[0].count(b"\n")
+        self.arrays = max(0, self.arrays + separators.count(b"[") - separators.count(b"]"))
+        self._drop(len(separators))
 
     def _drop(self, end: int) -> None:
-        """Something else begins there."""
-        before = self._bytes[:end]
-        self._line += before.count(b"\n")
-        blanks = bytes(before[before.rfind(b"\n") + 1 :])
-        self._indent = b"" if blanks.strip(b" \t") else blanks
+        """Discard the first `end` bytes and reset the scanner for the next fragment."""
+        dropped = self._bytes[:end]
+        self._line += dropped.count(b"\n")
+        indent = bytes(dropped[dropped.rfind(b"\n") + 1 :])
+        self._indent = b"" if indent.strip(b" \t") else indent
         del self._bytes[:end]
         self._scanned = self._open = self._open_lists = self._end_if_damaged = 0
 
     def _end(self) -> int:
-        """Where the object ends, or the next one begins; 0 if that is not yet known."""
+        """Return the offset where the object ends or the next one starts, or 0 if not yet known."""
         for token in _TOKEN.finditer(self._bytes, self._scanned):
             if token["closed"] == b"" and self._bytes.find(b"\n", token.end()) < 0:
-                return 0  # the rest of the string is still to come
+                return 0  # The rest of the string has not been read yet.
             if token["indent"] == self._indent:
                 self._end_if_damaged = self._end_if_damaged or token.start() + 1
                 before = self._bytes[self._scanned - 1 : token.end()].rstrip()

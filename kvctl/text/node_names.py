@@ -1,7 +1,4 @@
-"""Lists of names as people write them: on the command line and in Python.
-
-Names of nodes for people: n10 stands behind n9, and many names are told in a few words.
-"""
+"""Parsing, natural sorting (n9 before n10) and abbreviation of lists of node names."""
 
 from __future__ import annotations
 
@@ -11,10 +8,10 @@ from kvctl_node.errors import InvalidRequestError
 
 
 def split_list(values: str | Iterable[str] | None) -> list[str]:
-    """Lists take commas and may be repeated: `n1,n2 n3` is three names, each once.
+    """Split comma-separated lists into unique names, preserving their order.
 
-    Raises `InvalidRequestError` for an empty name: `"n1,$NODE"` with a variable that is
-    not set means neither n1 alone nor all nodes.
+    Raises `InvalidRequestError` for an empty name. If `$NODE` is unset, `"n1,$NODE"` must not be
+    interpreted as either n1 alone or all nodes.
     """
     names: dict[str, None] = {}
     for value in (values,) if isinstance(values, str) else values or ():
@@ -29,17 +26,17 @@ def split_list(values: str | Iterable[str] | None) -> list[str]:
 
 
 LISTED_MAX = 6
-"""More names than that are told as ranges."""
+"""The maximum number of names to list individually. Longer lists use ranges."""
 
 
 def natural_order(name: str) -> tuple[str, int, str]:
-    """A key to sort by: the number at the end counts as a number."""
+    """Return a sort key that compares a name's trailing digits numerically."""
     letters = name.rstrip("0123456789")
     return letters, int(name[len(letters) :] or 0), name
 
 
 def listed_names(names: Iterable[str]) -> str:
-    """`n1,n2,n3`; of many names those that follow each other as `n1..n9`."""
+    """Format names as `n1,n2,n3`, collapsing consecutive names in a long list to `n1..n9`."""
     ordered = sorted(names, key=natural_order)
     if len(ordered) <= LISTED_MAX:
         return ",".join(ordered)
@@ -54,6 +51,6 @@ def listed_names(names: Iterable[str]) -> str:
 
 
 def still_run(versions: Mapping[str, str]) -> str:
-    """`n1,n2 still run kvctl 0.1.0`, of nodes and the versions they run."""
-    told = " and ".join(sorted(set(versions.values())))
-    return f"{listed_names(versions)} still run{'s' if len(versions) == 1 else ''} kvctl {told}"
+    """Return a phrase such as `n1,n2 still run kvctl 0.1.0`, given each node's version."""
+    releases = " and ".join(sorted(set(versions.values())))
+    return f"{listed_names(versions)} still run{'s' if len(versions) == 1 else ''} kvctl {releases}"

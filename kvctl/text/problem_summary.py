@@ -1,4 +1,4 @@
-"""Groups the problems in an input file by cause, so that each cause is reported once.
+"""A summary that groups the problems in an input file by cause and reports each cause once.
 
     line 2: missing field 'key'
     3 lines (4, 7, 9): invalid JSON

@@ -1,8 +1,7 @@
-"""A command line read as a shell does, without any shell.
+"""Shell-style splitting of a command line, without running a shell.
 
-`shlex` knows no `$'...'`, in which shown commands write what cannot be printed
-(`kvctl.text.command_hints`). Nothing is ever expanded: `$(...)`, `*` and `~` are the
-characters they are.
+This extends `shlex` with `$'...'` quoting, which suggested commands use for unprintable characters
+(see `kvctl.text.command_hints`). Nothing is expanded: `$(...)`, `*` and `~` are literal text.
 """
 
 from __future__ import annotations
@@ -18,15 +17,15 @@ _ANSI_NAMED = {b"n": b"\n", b"t": b"\t", b"r": b"\r"}
 
 
 def words_of(line: str) -> list[str]:
-    """The words of a command line. Raises `ValueError` if a quotation mark is missing."""
+    """Split a command line into arguments. Raises `ValueError` if a quote is not closed."""
     return shlex.split(_QUOTED.sub(_without_ansi, line))
 
 
 def _without_ansi(quoted: re.Match[str]) -> str:
     if quoted["ansi"] is None:
         return quoted[0]
-    written = _ANSI.sub(_ansi_character, quoted["ansi"].encode("utf-8", "surrogateescape"))
-    return shlex.quote(written.decode("utf-8", "surrogateescape"))
+    decoded = _ANSI.sub(_ansi_character, quoted["ansi"].encode("utf-8", "surrogateescape"))
+    return shlex.quote(decoded.decode("utf-8", "surrogateescape"))
 
 
 def _ansi_character(match: re.Match[bytes]) -> bytes:

@@ -1,18 +1,19 @@
-r"""Text laid out in terminal cells: how wide it is, and where it can be cut.
+r"""Measurement and truncation of text in terminal cells.
 
-A screen is a grid, and a program that draws on it has to know how many cells a text takes. Most
-characters have the same width on every terminal. Some do not: emoji joined by ZWJ, flags, variation
-selectors, skin tones and spacing marks. Their width depends on the terminal and on the version of
-Unicode it knows. One cell of difference shifts the rest of the row, and leaves behind what the next
-picture does not cover. So `steady` shows these by their code, as `printable` does with what drives
-a terminal, and what it returns is exactly `width_of` cells wide:
+A program that draws on a terminal must know how many cells its text occupies. Most characters have
+the same width everywhere, but ZWJ emoji sequences, flags, variation selectors, skin tones and
+spacing marks depend on the terminal and its Unicode version. An error of one cell shifts the rest
+of the row and leaves artifacts that the next frame does not overwrite. `stabilize_width` therefore
+escapes these characters, as `escape_unprintable` does for control characters. Its result, called
+width-stable text, is exactly `cell_width` cells wide:
 
-    cart:🛒 中文      as it is: 5 + 2 + 1 + 4 cells
-    \U0001f1e9...    a flag: two letters of which one cannot say if they are one
-    e\u0301          one cell, if a letter is before it; at the beginning a mark would join whatever
-                     stands on the left, so there it is shown by its code
+    cart:🛒 中文      unchanged: 5 + 2 + 1 + 4 cells
+    \U0001f1e9...    a flag is escaped: terminals may draw its two letters as one glyph or two
+    e\u0301          a mark after a letter shares the letter's cell; a leading mark is escaped
+                     because it would combine with whatever is to its left
 
-Every other function here takes steady text, and none cuts a mark off its letter.
+All other functions in this module expect width-stable text, and never separate a combining mark
+from its base character.
 
 Source of the widths: Unicode Standard Annex #11, East Asian Width.
 """
@@ -25,90 +26,90 @@ from functools import lru_cache
 from kvctl.text.escaping import code_of
 
 MARKS_MAX = 3
-"""Marks on one letter; more of them are drawn over the rows above and below."""
+"""The maximum number of combining marks per letter. More would spill into adjacent rows."""
 _UNSTEADY = (
     (0x034F, 0x034F),  # combining grapheme joiner
     (0x115F, 0x115F),  # Hangul fillers
     (0x1160, 0x1160),
-    (0x17B4, 0x17B5),  # Khmer vowels that are not seen
+    (0x17B4, 0x17B5),  # invisible Khmer vowels
     (0x180B, 0x180F),  # Mongolian variation selectors
-    (0x2630, 0x2637),  # trigrams and the like: one cell until Unicode 16, then two
+    (0x2630, 0x2637),  # trigrams and similar symbols: two cells since Unicode 16, one before
     (0x268A, 0x268F),
     (0x3164, 0x3164),
     (0x3248, 0x324F),  # circled numbers, of ambiguous width
     (0x4DC0, 0x4DFF),
     (0xFE00, 0xFE0F),  # variation selectors
     (0xFFA0, 0xFFA0),  # another Hangul filler
-    (0x1171E, 0x1171E),  # a mark that was a spacing one
+    (0x1171E, 0x1171E),  # a mark that earlier Unicode versions classify as spacing
     (0x1D300, 0x1D376),
-    (0x1F1E6, 0x1F1FF),  # letters that are flags in pairs
+    (0x1F1E6, 0x1F1FF),  # regional indicators, which pair up to form flags
     (0x1F3FB, 0x1F3FF),  # skin tones
     (0xE0100, 0xE01EF),
 )
 _JAMO = ((0x1161, 0x11FF), (0xD7B0, 0xD7FB))
-"""Vowels and finals that join the Hangul syllable before them."""
+"""Hangul vowels and final consonants, which combine with the preceding syllable."""
 
 
 def steady(text: str) -> str:
-    r"""The text on one line, with a code in place of what cannot be printed at a certain width.
+    """Escape the characters that are unprintable or whose width depends on the terminal.
 
-    Text without such characters is returned as it is; so is text that is steady already.
+    The result is a single line. This function is idempotent.
     """
     if text.isascii() and text.isprintable():
         return text
-    shown = []
+    parts = []
     marks = MARKS_MAX
     for character in text:
         cells = _cells_of(character)
         if cells == 0:
             marks += 1
-            is_shown = marks <= MARKS_MAX
+            is_stable = marks <= MARKS_MAX
         else:
-            is_shown = cells is not None
-            marks = 0 if is_shown and character.isalnum() else MARKS_MAX
-        shown.append(character if is_shown else code_of(character))
-    return "".join(shown)
+            is_stable = cells is not None
+            marks = 0 if is_stable and character.isalnum() else MARKS_MAX
+        parts.append(character if is_stable else code_of(character))
+    return "".join(parts)
 
 
 def width_of(text: str) -> int:
-    """How many cells steady text takes."""
+    """Return the number of terminal cells that width-stable text occupies."""
     if text.isascii():
         return len(text)
     return sum(_cells_of(character) or 0 for character in text)
 
 
 def cut(text: str, width: int, mark: str = "~") -> str:
-    """Steady text, cut at the end to `width` cells at most; a mark shows the cut."""
+    """Truncate width-stable text to at most `width` cells, ending in `mark` if it was cut."""
     if width_of(text) <= width:
         return text
     return _taken(text, width - width_of(mark)) + mark if width > 0 else ""
 
 
 def cut_middle(text: str, width: int, mark: str = "~") -> str:
-    """Steady text, cut in the middle to `width` cells at most; a mark shows the cut.
+    """Shorten width-stable text to at most `width` cells by replacing its middle with `mark`.
 
-    For keys: it is at the end that they differ.
+    This suits keys, which tend to differ at the end.
     """
     if width_of(text) <= width:
         return text
-    left = width - width_of(mark)
-    if left <= 0:
+    available = width - width_of(mark)
+    if available <= 0:
         return mark if width > 0 else ""
-    head = _taken(text, left // 2)
-    return head + mark + _taken(text, left - width_of(head), from_end=True)
+    head = _taken(text, available // 2)
+    return head + mark + _taken(text, available - width_of(head), from_end=True)
 
 
 def fitted(text: str, width: int, *, right: bool = False) -> str:
-    """Steady text, cut or filled up to exactly `width` cells."""
-    shown = cut(text, width)
-    padding = " " * (width - width_of(shown))
-    return padding + shown if right else shown + padding
+    """Truncate or pad width-stable text to exactly `width` cells."""
+    truncated = cut(text, width)
+    padding = " " * (width - width_of(truncated))
+    return padding + truncated if right else truncated + padding
 
 
 def wrapped(text: str, width: int) -> list[str]:
-    """Steady text in pieces of `width` cells at most. There is at least one piece.
+    """Split width-stable text into one or more pieces of at most `width` cells.
 
-    A character wider than `width` has a piece of its own.
+    A character that is wider than `width` gets its own piece.
     """
     pieces, piece, used = [], "", 0
     for cluster, cells in _clusters(text):
@@ -120,7 +121,7 @@ def wrapped(text: str, width: int) -> list[str]:
 
 
 def _taken(text: str, width: int, *, from_end: bool = False) -> str:
-    """As much of one end as has room."""
+    """Return the longest prefix (or suffix, with `from_end`) that fits in `width` cells."""
     step = -1 if from_end else 1
     taken = []
     for cluster, cells in _clusters(text)[::step]:
@@ -132,7 +133,7 @@ def _taken(text: str, width: int, *, from_end: bool = False) -> str:
 
 
 def _clusters(text: str) -> list[tuple[str, int]]:
-    """Each character with the marks on it, and its width."""
+    """Group each character with its combining marks, and return each group with its width."""
     clusters: list[tuple[str, int]] = []
     for character in text:
         cells = _cells_of(character) or 0
@@ -146,7 +147,7 @@ def _clusters(text: str) -> list[tuple[str, int]]:
 
 @lru_cache(maxsize=4096)
 def _cells_of(character: str) -> int | None:
-    """0 if it is drawn onto the character before it; None if terminals differ about it."""
+    """Return a character's width: 0 if it is combining, or None if terminals disagree."""
     if not character.isprintable():
         return None
     code, category = ord(character), unicodedata.category(character)

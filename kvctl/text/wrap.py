@@ -1,5 +1,4 @@
-"""Sentences and commands on a narrow terminal: broken between words, and a command can still be
-pasted."""
+"""Word wrapping for narrow terminals that keeps commands safe to copy and paste."""
 
 from __future__ import annotations
 
@@ -22,17 +21,17 @@ _PIECE = re.compile(
 
 
 def rows_of(text: str, width: int) -> list[str]:
-    """The text in rows of at most `width` cells, the others two cells further in than the first.
+    """Wrap text to `width` cells, with a two-cell hanging indent.
 
-    What has no place in a row by itself, as a long command, is longer: the terminal breaks it, and
-    joins it again when it is copied.
+    An unbreakable span that is too long, such as a command, overflows its row. The terminal then
+    soft-wraps the span, so it is still copied as a single line.
     """
     if width_of(steady(text)) <= width:
         return [text]
     indent = " " * (len(text) - len(text.lstrip())) + _INDENT
     rows, row, end = [], "", 0
     for match in _PIECE.finditer(text):
-        longer = row + text[end : match.end()]  # with the blanks before it
+        longer = row + text[end : match.end()]  # Include the preceding whitespace.
         if row and width_of(steady(longer)) > width:
             rows.append(row)
             longer = indent + match[0]
@@ -41,7 +40,7 @@ def rows_of(text: str, width: int) -> list[str]:
 
 
 def command_rows(words: Sequence[str], cluster: str = "", *, width: int) -> list[str]:
-    r"""The whole command over several rows of about `width` cells, which `\` joins when pasted."""
+    r"""Wrap a kvctl command to about `width` cells, using `\` for line continuation."""
     if not command_line(words, cluster):
         return []
     rows, row = [], "kvctl"
