@@ -1,6 +1,8 @@
-"""What a command prints: results (`output`), everything else (`streams`), and how far it is
-(`progress`).
+"""Terminal input and output for commands.
 
-`drawn` draws tables, bars and pages with rich, and is loaded when something is drawn. `screen`
-refuses the dashboard where there is no terminal.
+* `output`: prints results in the format selected with `-o`.
+* `streams`: accesses the standard streams and handles closed pipes.
+* `progress`: shows a progress indicator on stderr.
+* `rich_render`: renders tables, progress bars and Markdown with Rich. It is imported lazily.
+* `tty`: checks that a full-screen application has a terminal.
 """

@@ -1,19 +1,18 @@
-"""What a command prints, and where: data on stdout, everything else on stderr.
+"""Command output: data goes to stdout and everything else to stderr.
 
-A command hands over its result once, as a JSON document and as a `Table`. The format chosen with
-`-o` decides what is written:
+A command supplies its result once, as both a JSON document and a `Table`. The format selected with
+`-o` determines what is written:
 
-    table   columns, for people; the default on a terminal
-    plain   the same rows, cells separated by tabs, no header; the default in a pipe
+    table   aligned columns; the default on a terminal
+    plain   the same rows, tab-separated and without a header; the default in a pipe
     json    one document on one line
-    jsonl   one document per item and line; what endless commands use for `json`, too
+    jsonl   one document per item and line; streaming commands also use this for `json`
 
-Every line is flushed at once, for readers of a pipe. rich draws tables, and is loaded only for
-them.
+Every line is flushed immediately so that pipelines see it. Rich is imported only to render tables.
 
-Text for a terminal, every table, and every sentence on stderr go through
-`kvctl.text.escaping`, so stored data cannot control the terminal, break a row, or act as
-markup. Data for a pipe is written unchanged.
+Terminal output, tables and all stderr messages pass through `kvctl.text.escaping`, so stored data
+cannot control the terminal, break a row or be interpreted as markup. Data written to a pipe is
+unchanged.
 """
 
 from __future__ import annotations
@@ -33,19 +32,19 @@ from kvctl.text.escaping import code_of, printable, printable_json
 from kvctl.text.plural import counted
 
 VALUE_SHOWN_CHARS = 80
-"""How much of a value a list on a terminal shows."""
+"""The maximum number of characters of a value that a listing shows on a terminal."""
 _ESCAPED = {ord("\\"): "\\\\"} | {
     code: code_of(chr(code)) for code in (*range(0x20), *range(0x7F, 0xA0), *range(0xDC80, 0xDD00))
 }
-"""Characters that would end a line or drive a terminal, and bytes that are none: by their codes."""
+"""Escape sequences for backslashes, control characters and invalid UTF-8 bytes, by code point."""
 
 Document = Mapping[str, Any] | msgspec.Struct
-"""What is printed as JSON (`kvctl.schemas`)."""
+"""An object that can be printed as JSON (see `kvctl.schemas`)."""
 Items = Iterable[Document] | None
 
 
 class OutputFormat(StrEnum):
-    """The values of `-o`."""
+    """An output format that `-o` accepts."""
 
     TABLE = "table"
     PLAIN = "plain"
@@ -56,11 +55,11 @@ class OutputFormat(StrEnum):
 
 
 DIAGRAMS = (OutputFormat.SHIVIZ, OutputFormat.MERMAID)
-"""Formats that only commands registered with `draws` can print."""
+"""Formats that are available only to commands registered with `diagrams`."""
 
 
 class Table(msgspec.Struct, frozen=True):
-    """Rows of text under column titles. Titles that start with `>` are aligned to the right."""
+    """Rows of text with column headings. A `>` before a heading right-aligns its column."""
 
     columns: Sequence[str]
     rows: Sequence[Sequence[str]] = ()
@@ -68,22 +67,25 @@ class Table(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, items: Iterable[object], columns: Columns, title: str = "") -> Table:
-        """A row for each item."""
+        """Build a table with one row per item."""
         return cls(tuple(columns), [cells_of(item, columns) for item in items], title)
 
 
 Columns = Mapping[str, str | Callable[[Any], object]]
-"""Column title → the name of a field, or what gives the text."""
+"""A mapping from column heading to an attribute name or a function that returns the cell value."""
 
 
 def cells_of(item: object, columns: Columns) -> tuple[str, ...]:
-    """A row of a table; None is `-`."""
-    values = (getattr(item, one) if isinstance(one, str) else one(item) for one in columns.values())
+    """Return the table cells for an item, with `-` in place of None."""
+    values = (
+        getattr(item, source) if isinstance(source, str) else source(item)
+        for source in columns.values()
+    )
     return tuple("-" if value is None else str(value) for value in values)
 
 
 class Output:
-    """The two streams of one command, in the format it was asked for."""
+    """The stdout and stderr of a command, formatted as the user requested."""
 
     def __init__(
         self,
@@ -93,15 +95,19 @@ class Output:
         color: bool = True,
         shown: Callable[[str], str] = str,
     ) -> None:
-        """`format` None chooses `table` on a terminal and `plain` elsewhere. `shown` is applied to
-        every sentence on stderr: it completes the commands in it."""
+        """Set up the output.
+
+        If `format` is None, it defaults to `table` on a terminal and `plain` otherwise.
+        `rewrite_message` is applied to every stderr message so that it can add options to suggested
+        commands.
+        """
         self._shown = shown
         self.goes_on = False
-        """True if the command continues after the reader of its stdout is gone."""
+        """Whether the command keeps running after its stdout pipe is closed."""
         self.has_items = False
-        """Whether a JSON document was written."""
+        """Whether any JSON document has been written."""
         self.shortened = 0
-        """How many values `brief` has shortened."""
+        """The number of values that `format_value` has truncated."""
         self.is_terminal = sys.stdout.isatty()
         if format is None:
             format = OutputFormat.TABLE if self.is_terminal else OutputFormat.PLAIN
@@ -115,14 +121,17 @@ class Output:
 
     @property
     def is_silent(self) -> bool:
-        """Whether nothing is told of what a command did: with `-q`, at a terminal. In a pipe a
-        script may read it."""
+        """Whether to suppress action results, which is the case with `-q` on a terminal.
+
+        Results are still written to a pipe, where a script may depend on them.
+        """
         return self.quiet and self.is_terminal and self.format is OutputFormat.TABLE
 
     def write(self, data: bytes) -> None:
-        """Write bytes to stdout, unchanged, and flush.
+        """Write raw bytes to stdout and flush.
 
-        Raises `OutputError`, and `ReaderGoneError` unless the command goes on all the same.
+        Raises `ReaderGoneError` if the pipe is closed, unless `ignore_broken_pipe` is set. Raises
+        `OutputError` for any other write failure.
         """
         stream = sys.stdout.buffer
         try:
@@ -137,26 +146,26 @@ class Output:
             raise OutputError(f"cannot write to standard output: {error.strerror}") from error
 
     def clear_screen(self) -> None:
-        """Begin again at the top, where a table is shown on a terminal."""
+        """Clear the screen if the output is a table on a terminal."""
         if self.is_terminal and self.format is OutputFormat.TABLE:
             self.write(b"\x1b[H\x1b[2J")
 
     def line(self, text: str) -> None:
-        """One line of text to stdout; on a terminal only tabs are left of what is not printable."""
+        """Print a line to stdout. On a terminal, escape unprintable characters other than tabs."""
         if self.is_terminal:
             text = printable(text, keep="\t")
         self.write(text.encode("utf-8", "surrogateescape") + b"\n")
 
     def sentence(self, text: str) -> None:
-        """A sentence to stdout; on a terminal it is broken between words."""
+        """Print a line of prose to stdout, word-wrapped if stdout is a terminal."""
         for row in rows_on(sys.stdout, printable(text) if self.is_terminal else text):
             self.line(row)
 
     def content(self, data: bytes) -> None:
-        """Write a text of several lines to stdout, unchanged.
+        """Write multiline content to stdout.
 
-        On a terminal, characters that are not printable appear as codes, except newlines and tabs,
-        and a missing newline at the end is added.
+        Piped content is unchanged. On a terminal, unprintable characters other than newlines and
+        tabs are escaped, and a final newline is added if it is missing.
         """
         if self.is_terminal:
             text = printable(data.decode("utf-8", "surrogateescape"), keep="\n\t")
@@ -164,9 +173,9 @@ class Output:
         self.write(data)
 
     def json_line(self, document: Document) -> None:
-        """Write one JSON document on a line of stdout.
+        """Write a JSON document to stdout as a single line.
 
-        On a terminal, characters that are not printable are escaped, which JSON allows.
+        On a terminal, unprintable characters are written as JSON escapes.
         """
         line = msgspec.json.encode(document)
         if self.is_terminal:
@@ -175,12 +184,16 @@ class Output:
         self.write(line + b"\n")
 
     def end_items(self) -> None:
-        """End a list. One without items is `[]` in `json`, and nothing in the other formats."""
+        """Finish a stream of items, printing `[]` if it was empty and the format is `json`."""
         if self.format is OutputFormat.JSON and not self.has_items:
             self.write(b"[]\n")
 
     def result(self, document: Document, table: Table, items: Items = None) -> None:
-        """A finished result. `items` are its parts, one line each for `jsonl` (default: whole)."""
+        """Print a complete result in the selected format.
+
+        For `jsonl`, each of `items` gets its own line. Without `items`, `document` is printed
+        instead.
+        """
         if self.format is OutputFormat.JSONL and items is not None:
             for item in items:
                 self.json_line(item)
@@ -188,82 +201,84 @@ class Output:
             self.json_line(document)
         elif self.format is OutputFormat.TABLE:
             if table.rows or table.title:
-                self._draw(table)  # titles over nothing look as if something were missing
+                self._draw(table)  # Headings without rows look like missing data.
         else:
             for row in table.rows:
                 self.line("\t".join(row))
 
     def done(self, document: Document, table: Table, items: Items = None) -> None:
-        """What a command did, as a `result`, unless it `is_silent`."""
+        """Print the result of a command that changed something, unless `is_silent` is true."""
         if not self.is_silent:
             self.result(document, table, items)
 
     def item(self, document: Document, text: str) -> None:
-        """One item of a stream: a JSON line, or a line of text."""
+        """Print one item of a stream, as either a JSON line or a line of text."""
         if self.is_json:
             self.json_line(document)
         else:
             self.line(text)
 
     def note(self, sentence: str) -> None:
-        """Print a remark on stderr, unless `-q` was given."""
+        """Print a status message to stderr, unless `-q` was given."""
         if not self.quiet:
             print_error(self._shown(sentence))
 
     def told(self, sentence: str) -> None:
-        """Print what a command did, at a terminal only; a script sees the exit code."""
+        """Print a status message only in table format; scripts rely on the exit code instead."""
         if self.format is OutputFormat.TABLE:
             self.note(sentence)
 
     def explain(self, sentences: Iterable[str]) -> None:
-        """Print what `--explain` asks for, on stderr, apart from the data."""
+        """Print `--explain` output to stderr, so that it stays separate from the data."""
         for sentence in sentences:
             print_error(self._shown(sentence))
 
     def warn(self, sentence: str, hint: str = "") -> None:
-        """Print a warning on stderr, also with `-q`."""
+        """Print a warning and an optional hint to stderr, even with `-q`."""
         print_error(self._shown(f"warning: {sentence}"))
         if hint:
             print_error(self._shown(f"hint: {hint}"))
 
     def brief(self, value: bytes | None, *, terminal: bool | None = None) -> str:
-        """A value on one line, for a list; None is a delete.
+        """Format a value as one line of a listing. A value of None is a tombstone.
 
-        On a terminal a long value is cut, and `note_shortened` tells so at the end. `terminal`:
-        whether the text is for one (default: whether stdout is one).
+        Long values are truncated for a terminal and counted for `note_truncated`. Pass `terminal`
+        to override the check for whether stdout is a terminal.
         """
         if value is None:
             return "(deleted)"
-        is_cut = self.is_terminal if terminal is None else terminal
+        may_truncate = self.is_terminal if terminal is None else terminal
         text = value.decode("utf-8", "surrogateescape")
-        if not is_cut or len(text) <= VALUE_SHOWN_CHARS:
+        if not may_truncate or len(text) <= VALUE_SHOWN_CHARS:
             return text.translate(_ESCAPED)
         self.shortened += 1
         return f"{text[:VALUE_SHOWN_CHARS].translate(_ESCAPED)}... ({len(value):,} bytes)"
 
     def note_shortened(self) -> None:
-        """If `brief` cut any value, say how to see all of it."""
+        """Print how to get the full output if `format_value` truncated any values."""
         if self.shortened:
             values = counted(self.shortened, "value was", "values were")
             self.note(f"{values} truncated; use -o jsonl or a pipe to get the full output")
 
     def _draw(self, table: Table) -> None:
-        drawn = drawing().drawn_table(
+        from kvctl.terminal.rich_render import drawn_table  # noqa: PLC0415 - slow to import
+
+        rendered = drawn_table(
             table.columns, table.rows, table.title, is_terminal=self.is_terminal, color=self.color
         )
-        self.write(drawn.encode())
+        self.write(rendered.encode())
 
 
 def drawing() -> ModuleType:
-    """What draws with rich, which takes a while to load."""
-    from kvctl.terminal import rich_render as drawn  # noqa: PLC0415 - only where something is drawn
+    """Import and return `rich_render`. The import is deferred because Rich is slow to load."""
+    from kvctl.terminal import rich_render  # noqa: PLC0415 - slow to import
 
-    return drawn
+    return rich_render
 
 
 def one_line(data: bytes) -> str:
-    r"""Bytes as one line of text that can be told apart: `\t`, `\n`, `\\`, `\x1b`, UTF-8 as it is.
+    r"""Decode bytes as UTF-8 into one unambiguous line, with escapes such as `\n` and `\x1b`.
 
-    Used where several values share a stream; a single value is written unchanged.
+    Use this when several values share a stream. A single value is written unchanged instead.
     """
     return data.decode("utf-8", "surrogateescape").translate(_ESCAPED)

@@ -1,4 +1,4 @@
-"""How far a command is, on stderr, if that is a terminal."""
+"""A progress indicator that appears on stderr when stderr is a terminal."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ REDRAW_INTERVAL_S = 0.1
 
 
 class Progress:
-    """Counts records, and how much of a known total is done. A context manager."""
+    """A context manager that displays a record count and progress toward an optional total."""
 
     def __init__(
         self, label: str, *, total: float | None = None, wanted: bool, counted: str = "records"
     ) -> None:
-        """`counted`: what it counts, if these are no records."""
+        """Create an indicator. `unit` is the plural noun for the items being counted."""
         self.records = 0
         self._words = f"{label}: {{:,}} {counted}"
         self._done = 0.0
@@ -36,14 +36,14 @@ class Progress:
             self._bar.close()
 
     def advance(self, size: float = 0) -> None:
-        """One more record of so many bytes."""
+        """Count one record of `size` bytes, and redraw if a redraw is due."""
         self.records += 1
         self._done += size
         if self.is_due(REDRAW_INTERVAL_S):
             self.show(self._words.format(self.records), self._done)
 
     def is_due(self, every_s: float) -> bool:
-        """Whether the line is to be drawn anew."""
+        """Return True at most once per `interval_s` seconds, and never if the bar is hidden."""
         now_s = time.monotonic()
         if self._bar is None or now_s - self._drawn_s < every_s:
             return False
@@ -51,6 +51,6 @@ class Progress:
         return True
 
     def show(self, words: str, done: float) -> None:
-        """Draw it now, with other words than a count if need be."""
+        """Redraw the indicator immediately with a custom description."""
         if self._bar is not None:
             self._bar.show(words, done)

@@ -1,4 +1,4 @@
-"""What is drawn with rich: tables, how far a command is, pages in Markdown."""
+"""Rendering of tables, progress bars and Markdown pages with Rich."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _STYLES = {
     "stopped": "dim",
 }
 _PIPE_COLUMNS = 200
-"""How wide a table is that no terminal limits."""
+"""The maximum width of a table when stdout is not a terminal."""
 
 
 def drawn_table(
@@ -37,34 +37,34 @@ def drawn_table(
     is_terminal: bool,
     color: bool,
 ) -> str:
-    """Rows below their titles, those that begin with `>` aligned to the right."""
-    # All as `Text`: a bare string would be read for markup, and `cart[red]` is a key.
-    above = Text(printable(title), style="table.title") if title else None
-    # The title would be wrapped in a table that is narrower.
-    width = above.cell_len if above else None
-    drawn = Table(box=None, pad_edge=False, header_style="bold", title=above, min_width=width)
+    """Render a table as a string. A `>` before a heading right-aligns its column."""
+    # Wrap every string in `Text`. Otherwise Rich would parse a key like `cart[red]` as markup.
+    caption = Text(printable(title), style="table.title") if title else None
+    # Make the table at least as wide as its title, so that the title is not wrapped.
+    width = caption.cell_len if caption else None
+    table = Table(box=None, pad_edge=False, header_style="bold", title=caption, min_width=width)
     for column in columns:
-        drawn.add_column(
+        table.add_column(
             Text(column.lstrip(">")),
             justify="right" if column.startswith(">") else "left",
-            overflow="fold",  # nothing is ever cut off
+            overflow="fold",  # Wrap long cells instead of truncating them.
         )
     for row in rows:
-        drawn.add_row(*(Text(printable(cell), style=_STYLES.get(cell, "")) for cell in row))
-    drawing = io.StringIO()
+        table.add_row(*(Text(printable(cell), style=_STYLES.get(cell, "")) for cell in row))
+    buffer = io.StringIO()
     Console(
-        file=drawing,
+        file=buffer,
         force_terminal=is_terminal,
         color_system="auto" if color else None,
         highlight=False,
         width=None if is_terminal else _PIPE_COLUMNS,
         emoji=False,
-    ).print(drawn)
-    return drawing.getvalue()
+    ).print(table)
+    return buffer.getvalue()
 
 
 class Bar:
-    """A line on stderr that is drawn anew: words, and a bar if the end is known."""
+    """A transient progress line on stderr, with a completion bar if the total is known."""
 
     def __init__(self, total: float | None) -> None:
         self._progress = Progress(
@@ -83,8 +83,8 @@ class Bar:
 
 
 def show_page(text: str, *, color: bool) -> None:
-    """A text in Markdown, paged."""
-    os.environ.setdefault("LESS", "-FRX")  # what fits on the screen stays there, without a key
+    """Render Markdown and display it in a pager."""
+    os.environ.setdefault("LESS", "-FRX")  # Skip paging if the text fits on one screen.
     console = Console(no_color=not color)
     with console.pager(styles=color):
         console.print(Markdown(text))

@@ -1,10 +1,12 @@
-"""The standard streams when nobody reads them any more.
+"""Access to the standard streams, with handling for closed pipes.
 
-A reader may end at any moment: `kvctl load 2>&1 | head -1`. What follows depends on the stream.
+The process that reads a stream can exit at any time, as in `kvctl load 2>&1 | head -1`. The effect
+depends on the stream:
 
-* stderr: messages are lost, and the command continues. Its exit code tells how it ended.
-* stdout: the reader has all it wanted. A command that only reads ends quietly (`ReaderGoneError`).
-  A command that changes something, or whose exit code is the answer, continues without output.
+* stderr: further messages are discarded and the command continues. Its exit code still reports the
+  outcome.
+* stdout: a read-only command exits quietly through `ReaderGoneError`. A command that makes changes,
+  or whose exit code is its result, continues without output.
 """
 
 from __future__ import annotations
@@ -23,28 +25,28 @@ from kvctl_node.errors import InvalidRequestError
 
 
 class ReaderGoneError(Exception):
-    """Nobody reads stdout any more; it is silenced already."""
+    """The stdout pipe was closed by its reader. Stdout has already been redirected to /dev/null."""
 
 
 def open_stdin(nothing: str, hint: str) -> BinaryIO:
-    """Standard input, for a command that was told to read it.
+    """Return standard input as a binary stream.
 
-    Raises `InvalidRequestError` if it is closed, or a terminal, where nobody typed anything yet:
-    `nothing` is the sentence for that, `hint` says what to do in both cases.
+    Raises `InvalidRequestError` with `hint` if stdin is closed or is a terminal. For a terminal,
+    the error message is `tty_message`.
     """
     if sys.stdin.isatty():
         raise InvalidRequestError(nothing, hint=hint)
     try:
         mode = fcntl.fcntl(sys.stdin.fileno(), fcntl.F_GETFL) & os.O_ACCMODE
     except io.UnsupportedOperation:
-        return sys.stdin.buffer  # not a file: a Python program that calls kvctl has replaced it
-    if mode == os.O_WRONLY:  # see `kvctl.__main__.occupy_standard_streams`
+        return sys.stdin.buffer  # The calling program replaced stdin with a non-file object.
+    if mode == os.O_WRONLY:  # See `kvctl.__main__.occupy_standard_streams`.
         raise InvalidRequestError("standard input is closed", hint=hint)
     return sys.stdin.buffer
 
 
 def write_stderr(text: str) -> None:
-    """Write text to stderr and flush. If that fails, stderr is silenced from then on."""
+    """Write text to stderr and flush. After a failure, discard all further stderr output."""
     _write(sys.stderr, text)
 
 
@@ -57,36 +59,33 @@ def _write(stream: TextIO, text: str) -> None:
 
 
 def print_error(sentence: str) -> None:
-    """Print a sentence on stderr: one line, and on a terminal as many rows as it takes.
-
-    Characters that are not printable appear as codes.
-    """
+    """Print a one-line message to stderr, escaped and word-wrapped for a terminal."""
     write_stderr("\n".join(rows_on(sys.stderr, printable(sentence))) + "\n")
 
 
 def print_error_lines(text: str) -> None:
-    """Print lines on stderr as they are, but for what is not printable."""
+    """Print multiline text to stderr without wrapping, escaping unprintable characters."""
     for line in text.rstrip("\n").split("\n"):
         write_stderr(printable(line) + "\n")
 
 
 def rows_on(stream: TextIO, sentence: str) -> list[str]:
-    """The rows that a sentence takes on a stream: one, unless that is a narrow terminal."""
+    """Wrap text to the width of the stream's terminal. Return a single row if it has none."""
     if not stream.isatty():
         return [sentence]
     try:
         width = os.get_terminal_size(stream.fileno()).columns
     except (OSError, io.UnsupportedOperation):
         width = 0
-    if not width or len(sentence) <= width // 2:  # no character is wider than two cells
+    if not width or len(sentence) <= width // 2:  # No character is wider than two cells.
         return [sentence]
     return rows_of(sentence, width)
 
 
 class Stderr(io.TextIOBase):
-    """stderr as a file for rich, with the same care as `write_stderr`.
+    """A file object that lets Rich write to stderr with the error handling of `write_stderr`.
 
-    It keeps the `sys.stderr` of the moment it is made, because rich replaces that while it draws.
+    It captures `sys.stderr` on creation, because Rich replaces `sys.stderr` while rendering.
     """
 
     def __init__(self) -> None:
@@ -94,7 +93,6 @@ class Stderr(io.TextIOBase):
 
     @property
     def encoding(self) -> str:  # type: ignore[override]
-        """That of stderr."""
         return self._stream.encoding
 
     def write(self, text: str) -> int:
@@ -109,18 +107,18 @@ class Stderr(io.TextIOBase):
 
 
 def pause_while_read(seconds: float) -> None:
-    """Sleep. Raises `ReaderGoneError` as soon as nobody reads stdout any more.
+    """Sleep, but raise `ReaderGoneError` as soon as the stdout pipe is closed.
 
-    Without it, a command that waits for news would notice that only at the next one: `kvctl watch
-    job: | head -1` would wait for a second change.
+    Otherwise a streaming command would not notice until its next write, and
+    `kvctl watch job: | head -1` would hang until a second change arrived.
     """
     try:
         descriptor = sys.stdout.fileno()
-    except io.UnsupportedOperation:  # a Python program that calls kvctl has replaced it
+    except io.UnsupportedOperation:  # The calling program replaced stdout.
         time.sleep(seconds)
         return
     poller = select.poll()
-    poller.register(descriptor, 0)  # that the other end is gone is told unasked
+    poller.register(descriptor, 0)  # poll() reports errors and hangups even with an empty mask.
     if poller.poll(seconds * 1000):
         silence_stdout()
         raise ReaderGoneError
@@ -132,6 +130,6 @@ def silence_stdout() -> None:
 
 
 def _silence(stream: TextIO) -> None:
-    nothing = os.open(os.devnull, os.O_WRONLY)
-    os.dup2(nothing, stream.fileno())
-    os.close(nothing)
+    devnull = os.open(os.devnull, os.O_WRONLY)
+    os.dup2(devnull, stream.fileno())
+    os.close(devnull)

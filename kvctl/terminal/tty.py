@@ -1,4 +1,4 @@
-"""Whether a program that fills the screen has one."""
+"""The terminal check for full-screen applications."""
 
 from __future__ import annotations
 
@@ -9,14 +9,15 @@ from kvctl_node.errors import InvalidRequestError
 
 
 def check_terminal() -> None:
-    """Raises `InvalidRequestError` if a dashboard has nowhere to appear."""
+    """Raise `InvalidRequestError` unless the dashboard has a terminal to draw on."""
     if "TEXTUAL_DRIVER" in os.environ:
-        return  # behind a browser tab: a pipe to the server that started this process
+        return  # In web mode, the streams are pipes to the server that started this process.
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise InvalidRequestError(
             "the dashboard requires a terminal",
             hint="use `kvctl status --watch` to monitor the cluster without one",
         )
     if not sys.stderr.isatty():
-        # Textual draws there: the screen would stay empty, and the file fill with pictures.
+        # Textual draws on stderr, so redirecting it would leave the screen blank and fill the file
+        # with screen updates.
         raise InvalidRequestError("the dashboard requires stderr to be a terminal")
