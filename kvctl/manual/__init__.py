@@ -1,15 +1,13 @@
-"""The manual.
+"""The user manual, with a single source for the terminal, the repository and man pages.
 
-The manual: one text for the terminal, for a repository's page and for man pages.
+* `topics/*.md`: the pages. Each starts with a title and a one-line description. Tables between
+  `generated` comments are generated from the code.
+* `pages`: reads pages and their sections.
+* `catalog`: looks up pages, glossary terms and exit codes.
 
-* `topics/*/*.md`: the pages, in a folder for each thing that a reader wants. A page answers the
-  question in its first line, and the answer comes first. Tables between two comments are made from
-  the code.
-* `manual`: finds a topic, or a word.
-* `schemas`: JSON Schemas of all JSON output, and `kvctl schema`.
-* `help`: the command, and the same text as troff, for `man`.
+`kvctl.cli.commands.help` displays the pages and converts them to troff.
 
-A reader can type each line that begins with `$ `, in their order. A test does, and compares what is
-printed with what stands below. `python -m tests.cluster.examples PAGE` writes tables and outputs
-anew.
+A reader must be able to run a page's `$ ` lines in order. A test does so and compares the output
+with the text below each line. Run `python -m tests.cluster.examples PAGE` to regenerate the tables
+and example output.
 """

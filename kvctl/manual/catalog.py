@@ -1,4 +1,4 @@
-"""Look up manual pages by name, and terms in the glossary."""
+"""Lookup of manual pages, glossary terms and exit codes."""
 
 from __future__ import annotations
 
@@ -80,9 +80,9 @@ def glossary() -> Iterator[Term]:
 
 def find_term(name: str) -> Term | None:
     """Return the glossary entry for a term or synonym, ignoring case, punctuation and plurals."""
-    terms, wanted = list(glossary()), _normalize(name)
-    by_name = (term for term in terms if _normalize(term.name) == wanted)
-    by_synonym = (term for term in terms if wanted in map(_normalize, term.synonyms))
+    terms, normalized = list(glossary()), _normalize(name)
+    by_name = (term for term in terms if _normalize(term.name) == normalized)
+    by_synonym = (term for term in terms if normalized in map(_normalize, term.synonyms))
     return next(by_name, None) or next(by_synonym, None)
 
 

@@ -1,4 +1,4 @@
-"""The pages of the manual as they are written, for all who show a part of one."""
+"""Access to the Markdown source of the manual pages."""
 
 from __future__ import annotations
 
@@ -7,26 +7,26 @@ from pathlib import Path
 
 _TOPICS = Path(__file__).parent / "topics"
 _COMMENT = re.compile(r"^<!-- .+ -->\n+", re.MULTILINE)
-"""Around a table that is made from the code."""
+"""Matches the HTML comments that delimit a generated table."""
 
 
 def page_files() -> dict[str, Path]:
-    """Name of each topic → its file, in the order of the names."""
+    """Return the path of each page by name, sorted by name."""
     return {file.stem: file for file in sorted(_TOPICS.glob("*.md"), key=lambda file: file.stem)}
 
 
 def page_text(name: str) -> str:
-    """A topic, without what only whoever writes the page needs."""
+    """Return the Markdown of a page, without the markers around generated tables."""
     return _COMMENT.sub("", page_files()[name].read_text(encoding="utf-8"))
 
 
 def section(topic: str, heading: str) -> str:
-    """What a topic says below a heading of the third rank, as one paragraph."""
+    """Return the text under a level-3 heading of a page, joined into one paragraph."""
     text = page_text(topic).partition(f"\n### {heading}\n")[2].partition("\n#")[0]
     return " ".join(text.split())
 
 
 def exit_code_meaning(code: int | str) -> str:
-    """A sentence; "" if kvctl has no such exit code."""
+    """Return the manual's description of an exit code, or "" if the code is unknown."""
     meaning = re.search(rf"^\| {code} \| (.+) \|$", page_text("exit-codes"), re.MULTILINE)
     return meaning[1] if meaning else ""
