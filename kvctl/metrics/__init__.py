@@ -1,7 +1,7 @@
-"""Prometheus metrics.
+"""Prometheus integration for `kvctl metrics`.
 
-What `kvctl metrics` has for monitoring systems.
-
-`scrape_server` serves the figures over HTTP. `alerts.yml` has rules for Prometheus that raise
-alarm, and `grafana.json` the frame of a dashboard, with the panel of the nodes' states.
+* `exposition`: formats the cluster status as OpenMetrics or Prometheus text.
+* `server`: serves that text over HTTP.
+* `alerts.yml`: Prometheus alerting rules.
+* `grafana.json`: the Grafana dashboard template, which contains only the node state panel.
 """

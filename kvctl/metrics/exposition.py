@@ -1,4 +1,4 @@
-"""The facts about a cluster as text for Prometheus: OpenMetrics, or the format before it.
+"""Cluster metrics in the OpenMetrics and Prometheus text formats.
 
     # TYPE kvctl_keys gauge
     # HELP kvctl_keys Estimated number of keys stored on the node.
@@ -6,14 +6,15 @@
     ...
     # EOF
 
-All samples of one metric stand together, a counter's end in `_total`, names carry their unit last.
-The older format has the same samples. But it knows no units and no statesets, a counter is declared
-with its `_total`, and its readers refuse a whole text for a type that they don't know. Sources: the
-OpenMetrics 1.0 specification, and Prometheus's "Exposition formats", version 0.0.4.
+The samples of a metric are contiguous, counter samples end in `_total`, and a metric's unit is the
+last part of its name. The older Prometheus format has the same samples, but it has no units or
+statesets and declares a counter with its `_total` suffix. Its parsers reject the entire response if
+they encounter an unknown type. Sources: the OpenMetrics 1.0 specification, and Prometheus's
+"Exposition formats", version 0.0.4.
 
-The package prometheus-client writes these formats, too. Importing it takes 0.19 s of processor time
-(measured: twice as long as starting Python), at every scrape. Only the last 60 lines of this file
-would go.
+The prometheus-client package also writes these formats, but importing it would cost 0.19 s of CPU
+time per scrape (measured at twice Python's startup time), and it would replace only the last 60
+lines of this file.
 """
 
 from __future__ import annotations
@@ -32,21 +33,21 @@ STATESET = "stateset"
 
 
 class TextFormat(StrEnum):
-    """The formats, as HTTP names their content."""
+    """An exposition format, identified by its HTTP content type."""
 
     OPEN_METRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
     PROMETHEUS = "text/plain; version=0.0.4; charset=utf-8"
 
 
 Labels = tuple[tuple[str, str], ...]
-"""Names and values, besides the cluster's."""
+"""Label names and values, excluding the `cluster` label."""
 Figures = float | Mapping[Labels, float]
-"""One number, or one for each set of labels."""
+"""A single value, or one value per label set."""
 Reader = Callable[[NodeSnapshot], Figures]
 
 
 class Metric(NamedTuple):
-    """A metric, and how it is read from a node's snapshot."""
+    """A metric definition, including the function that reads it from a node snapshot."""
 
     name: str
     kind: str
@@ -55,24 +56,27 @@ class Metric(NamedTuple):
 
 
 def _traffic(field: str) -> Reader:
-    """A field of `TrafficSnapshot` for both sockets; if it is a dictionary, by reason as well."""
+    """Return a reader that reports a `TrafficSnapshot` field for each of the two sockets.
+
+    A field that holds a dictionary also gets a `reason` label.
+    """
 
     def read(node: NodeSnapshot) -> Figures:
-        figures: dict[Labels, float] = {}
+        values: dict[Labels, float] = {}
         for socket in ("peers", "clients"):
             label = ("socket", socket)
-            found = getattr(getattr(node.transport, socket), field)
-            if isinstance(found, int):
-                figures[(label,)] = found
+            count = getattr(getattr(node.transport, socket), field)
+            if isinstance(count, int):
+                values[(label,)] = count
             else:
-                figures |= {(label, ("reason", why)): found[why] for why in sorted(found)}
-        return figures
+                values |= {(label, ("reason", reason)): count[reason] for reason in sorted(count)}
+        return values
 
     return read
 
 
 def _peers(node: NodeSnapshot) -> Figures:
-    return {(("peer", name),): seen.reachable for name, seen in sorted(node.peers.items())}
+    return {(("peer", name),): peer.reachable for name, peer in sorted(node.peers.items())}
 
 
 def _sent_to_peers(node: NodeSnapshot) -> Figures:
@@ -121,7 +125,7 @@ messages_dropped         counter Outgoing messages dropped, by reason.
 frames_malformed         counter Malformed frames discarded, by reason.
 handshakes_refused       counter Connections rejected for lack of an authorized key.
 """
-"""Name, kind and meaning of each metric; `kvctl_` is before all names."""
+"""The name (without the `kvctl_` prefix), type and help text of each node metric."""
 _READ_FROM: dict[str, str | Reader] = {
     "requests_in_flight": "in_flight",
     "peer_reachable": _peers,
@@ -140,7 +144,7 @@ _READ_FROM: dict[str, str | Reader] = {
     "frames_malformed": _traffic("malformed"),
     "handshakes_refused": "transport.handshakes_refused",
 }
-"""Metric → what it is read from, if that is no field of its name."""
+"""The attribute path or reader for each metric that is not named after a snapshot field."""
 
 
 def _metric(name: str, kind: str, about: str) -> Metric:
@@ -155,52 +159,52 @@ CLUSTER_METRICS = {
     "kvctl_node_share_ratio": (GAUGE, "Fraction of all range replicas assigned to the node."),
     "kvctl_quorum": (GAUGE, "Replication factor (N), read quorum (R) and write quorum (W)."),
 }
-"""Name → kind and meaning of what does not come from a node's snapshot."""
+"""The type and help text of each metric that does not come from a node snapshot."""
 
 
 def exposition(status: ClusterStatus, form: TextFormat = TextFormat.OPEN_METRICS) -> str:
-    """The whole text, the end mark included if the format has one."""
-    is_open = form is TextFormat.OPEN_METRICS
+    """Return all metrics of a cluster as text, with the `# EOF` marker if the format needs it."""
+    is_open_metrics = form is TextFormat.OPEN_METRICS
     lines: list[str] = []
-    for name, kind, about, samples in _metrics(status):
-        sampled = f"{name}_total" if kind == COUNTER else name
-        if is_open:
+    for name, kind, help_text, samples in _metrics(status):
+        sample_name = f"{name}_total" if kind == COUNTER else name
+        if is_open_metrics:
             unit = [f"# UNIT {name} ratio"] if name.endswith("_ratio") else []
-            lines += [f"# TYPE {name} {kind}", *unit, f"# HELP {name} {about}"]
+            lines += [f"# TYPE {name} {kind}", *unit, f"# HELP {name} {help_text}"]
         else:
-            known = GAUGE if kind == STATESET else kind
-            lines += [f"# HELP {sampled} {about}", f"# TYPE {sampled} {known}"]
+            legacy_kind = GAUGE if kind == STATESET else kind
+            lines += [f"# HELP {sample_name} {help_text}", f"# TYPE {sample_name} {legacy_kind}"]
         for labels, value in samples:
             pairs = (("cluster", status.cluster), *labels)
-            text = ",".join(f'{label}="{_escape(one)}"' for label, one in pairs)
-            lines.append(f"{sampled}{{{text}}} {_number(value)}")
-    return "\n".join([*lines, *["# EOF"] * is_open]) + "\n"
+            text = ",".join(f'{label}="{_escape(label_value)}"' for label, label_value in pairs)
+            lines.append(f"{sample_name}{{{text}}} {_number(value)}")
+    return "\n".join([*lines, *["# EOF"] * is_open_metrics]) + "\n"
 
 
 def _metrics(status: ClusterStatus) -> Iterator[tuple[str, str, str, list[tuple[Labels, float]]]]:
-    """Name, kind, meaning and samples of all metrics that have some."""
+    """Yield the name, type, help text and samples of each metric that has samples."""
     quorum = status.quorum
-    nodes: list[tuple[Labels, NodeStatus]] = [((("node", one.id),), one) for one in status.nodes]
-    of_cluster: dict[str, list[tuple[Labels, float]]] = {
+    nodes: list[tuple[Labels, NodeStatus]] = [((("node", node.id),), node) for node in status.nodes]
+    cluster_samples: dict[str, list[tuple[Labels, float]]] = {
         "kvctl_node_state": [
-            ((*place, ("kvctl_node_state", state)), node.state == state)
-            for place, node in nodes
+            ((*node_labels, ("kvctl_node_state", state)), node.state == state)
+            for node_labels, node in nodes
             for state in NODE_STATES
         ],
-        "kvctl_node_share_ratio": [(place, node.share) for place, node in nodes],
+        "kvctl_node_share_ratio": [(node_labels, node.share) for node_labels, node in nodes],
         "kvctl_quorum": [
             ((("parameter", letter),), value)
             for letter, value in (("n", quorum.n), ("r", quorum.r), ("w", quorum.w))
         ],
     }
-    for name, (kind, about) in CLUSTER_METRICS.items():
-        yield name, kind, about, of_cluster[name]
+    for name, (kind, help_text) in CLUSTER_METRICS.items():
+        yield name, kind, help_text, cluster_samples[name]
     for metric in NODE_METRICS:
         samples: list[tuple[Labels, float]] = []
-        for place, node in nodes:
-            found = {} if node.snapshot is None else metric.read(node.snapshot)
-            figures = found if isinstance(found, Mapping) else {(): found}
-            samples += [((*place, *labels), value) for labels, value in figures.items()]
+        for node_labels, node in nodes:
+            reading = {} if node.snapshot is None else metric.read(node.snapshot)
+            values = reading if isinstance(reading, Mapping) else {(): reading}
+            samples += [((*node_labels, *labels), value) for labels, value in values.items()]
         if samples:
             yield metric.name, metric.kind, metric.help, samples
 

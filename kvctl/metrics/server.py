@@ -1,16 +1,16 @@
-"""Metrics over HTTP, as Prometheus collects them: `GET /metrics`.
+"""An HTTP server that Prometheus can scrape at `GET /metrics`.
 
-It listens on the loopback interface unless another one is named. A page in a browser could reach
-that, too, and read what it should not. So requests that a page of another site makes are refused:
-they have an `Origin`, or name another host than this one. For whoever owns a name can let it mean
-127.0.0.1 for a moment, and a browser then takes this server for theirs.
+The server listens on the loopback interface by default. A web page in a local browser could still
+reach it, so it rejects cross-site requests: those that have an `Origin` header or a non-local
+`Host` header. The `Host` check prevents DNS rebinding, in which an attacker briefly points their
+own domain at 127.0.0.1 so that the browser treats this server as the attacker's origin.
 
-Containers call their host `host.docker.internal` or `host.containers.internal`, and others have
-names of the same kind; Docker Desktop and Podman's machine pass that on to the loopback interface.
-Such names are let in. Nobody can own one: `internal` is reserved and has no public names.
+Containers refer to their host as `host.docker.internal`, `host.containers.internal` or a similar
+name, which Docker Desktop and Podman Machine forward to the loopback interface. These names are
+allowed because the `internal` top-level domain is reserved and cannot be registered.
 
-Python's own server speaks enough HTTP for that. Each connection has a thread, and is closed when it
-says nothing for a while.
+The standard library's HTTP server is sufficient here. Each connection has its own thread and is
+closed after an idle timeout.
 """
 
 from __future__ import annotations
@@ -33,10 +33,11 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 LOOPBACK: Final = "127.0.0.1"
 CONNECTIONS_MAX: Final = 4096
 SILENCE_S: Final = 150.0
-"""Connections are kept from one scrape to the next, a minute later as a rule: none may be closed
-just when it is used again."""
+"""Idle timeout of a connection. Prometheus reuses connections between scrapes, typically a minute
+apart, so this must be long enough not to race with the next scrape.
+"""
 _PATIENCE: Final = 0.5
-"""The part of the scraper's patience that the nodes may take. The rest is for all else."""
+"""The fraction of the scrape timeout to spend waiting for nodes. The rest covers overhead."""
 _FOR_LOCALS: Final = (
     "forbidden: cross-origin requests are not allowed, and the Host header must be localhost, a "
     "loopback address or a container host name such as host.docker.internal\n"
@@ -46,11 +47,14 @@ _HOST_OF_A_CONTAINER: Final = re.compile(r"host\.[a-z0-9-]+\.internal")
 
 
 Collect = Callable[[TextFormat, float], str]
-"""Makes the text; the nodes may take so many seconds to answer."""
+"""A function that returns the metrics text, given a format and a node timeout in seconds."""
 
 
 def parse_address(text: str) -> tuple[str, int]:
-    """`:9464`, `9464`, `HOST:9464` or `[::1]:9464`. Raises `InvalidRequestError`."""
+    """Parse `:9464`, `9464`, `HOST:9464` or `[::1]:9464` into a host and port.
+
+    Raises `InvalidRequestError` if the port is invalid.
+    """
     host, _, port = text.rpartition(":")
     is_number = port.isascii() and port.isdigit() and len(port) <= _PORT_DIGITS_MAX
     if not is_number or int(port) > 65535:
@@ -61,49 +65,49 @@ def parse_address(text: str) -> tuple[str, int]:
 
 
 def format_for(accept: str) -> TextFormat:
-    """The format that a request with this `Accept` wants.
+    """Choose the exposition format for an `Accept` header.
 
-    OpenMetrics is for those who name it, as Prometheus does. People with a browser or curl, and
-    older collectors, name no format or `text/plain`.
+    Only clients that explicitly request OpenMetrics get it, as Prometheus does. Browsers, curl and
+    older collectors request `text/plain` or no specific format, and get the Prometheus format.
     """
-    kinds = {choice.partition(";")[0].strip().lower() for choice in accept.split(",")}
-    if "application/openmetrics-text" in kinds:
+    media_types = {choice.partition(";")[0].strip().lower() for choice in accept.split(",")}
+    if "application/openmetrics-text" in media_types:
         return TextFormat.OPEN_METRICS
     return TextFormat.PROMETHEUS
 
 
 class ScrapeServer(ThreadingHTTPServer):
-    """Answers each scrape with what `collect` returns."""
+    """An HTTP server that responds to each scrape with the output of `collect`."""
 
     request_queue_size = 128
 
     def __init__(self, host: str, port: int, collect: Collect) -> None:
-        """Port 0 chooses a free one. Raises `OSError` if it cannot listen there."""
+        """Bind to the address, or raise `OSError`. Port 0 selects a free port."""
         if ":" in host:
             self.address_family = socket.AF_INET6
         super().__init__((host, port), _Handler)
         self._collect = collect
         self._one_at_a_time = Lock()
         self.is_local = ip_address(str(self.server_address[0])).is_loopback
-        """Whether only this machine can connect."""
+        """Whether the server is bound to a loopback address."""
 
     def server_bind(self) -> None:
-        """Without asking the network for this machine's name, which can take seconds."""
+        """Bind the socket, skipping `HTTPServer`'s hostname lookup, which can take seconds."""
         TCPServer.server_bind(self)
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """Someone who hangs up is no news; anything else is a defect, and shown."""
+        """Ignore client disconnects. Print a traceback for any other error, since it is a bug."""
         if not isinstance(sys.exception(), OSError):
             super().handle_error(request, client_address)  # type: ignore[arg-type]
 
     def collect(self, form: TextFormat, patience_s: float) -> bytes:
-        """The figures now. Raises `StoreError`."""
+        """Return the current metrics, serializing concurrent scrapes. Raises `StoreError`."""
         with self._one_at_a_time:
             return self._collect(form, patience_s).encode()
 
 
 class _Handler(BaseHTTPRequestHandler):
-    """One connection."""
+    """The request handler for one scraper connection."""
 
     timeout = SILENCE_S
     protocol_version = "HTTP/1.1"
@@ -112,7 +116,7 @@ class _Handler(BaseHTTPRequestHandler):
     server: ScrapeServer
 
     def do_GET(self) -> None:
-        """`/metrics`, and for people a word at `/`."""
+        """Serve the metrics at `/metrics`, and a pointer to them at `/`."""
         if self._is_foreign():
             self._say(403, _FOR_LOCALS)
         elif self.path == "/":
@@ -120,27 +124,27 @@ class _Handler(BaseHTTPRequestHandler):
         elif self.path.partition("?")[0] != "/metrics":
             self._say(404, "not found; metrics are served at /metrics\n")
         else:
-            form = format_for(",".join(self.headers.get_all("Accept", ())))
+            text_format = format_for(",".join(self.headers.get_all("Accept", ())))
             try:
-                figures = self.server.collect(form, self._patience_s())
+                body = self.server.collect(text_format, self._patience_s())
             except StoreError as error:
                 self._say(503, f"{error.message}\n")
                 return
-            self._send(200, figures, form)
+            self._send(200, body, text_format)
 
     def do_HEAD(self) -> None:
-        """The same without the text, for those who only want to know whether it works."""
+        """Respond as for GET but without a body, which is useful for health checks."""
         self.do_GET()
 
     def _patience_s(self) -> float:
-        """How long the nodes may take: Prometheus says when it drops the whole scrape."""
+        """Return how long to wait for nodes, based on Prometheus's scrape timeout header."""
         try:
             return float(self.headers.get("X-Prometheus-Scrape-Timeout-Seconds", "inf")) * _PATIENCE
         except ValueError:
             return inf
 
     def _is_foreign(self) -> bool:
-        """Whether a page of another site may have made this request."""
+        """Return True if the request may have come from a web page on another site."""
         if "Origin" in self.headers:
             return True
         if not self.server.is_local:
@@ -165,4 +169,4 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:
-        """Scrapes are no news."""
+        """Suppress the access log."""
