@@ -1,14 +1,15 @@
-"""The JSON that commands print, as typed Structs: the contract with scripts.
+"""The JSON output of all commands, defined as typed Structs.
 
-`kvctl schema` prints the JSON Schemas that `kvctl.cli.commands.schema` makes from them. Fields may
-be added, never renamed. One file for each subject:
+These types are a contract with scripts: fields may be added but never renamed. `kvctl schema`
+generates JSON Schemas from them (see `kvctl.cli.commands.schema`), using their docstrings as
+descriptions.
 
-* `data`: keys, their versions, `load` and `dump`; lines of events and logs.
-* `cluster`: clusters, nodes, members, what they believe of each other, who owns what.
+* `base`: the `Document` base class, and access to field docstrings.
+* `data`: keys, versions, `load`, `dump`, and event and log lines.
+* `cluster`: clusters, nodes, membership, liveness views, ring ownership and errors.
 * `settings`: `kvctl config`.
-* `replication`: hints, comparisons of Merkle trees, repair.
-* `faults`: injected faults.
-* `experiments`: `bench`, `check` and `demo`. `lab`: `kvctl lab --script`.
-
-`document` is their base class.
+* `replication`: hints and anti-entropy repair.
+* `faults`: injected faults and predicted availability.
+* `reports`: `kvctl bench`, `check` and `demo`.
+* `lab`: `kvctl lab`.
 """

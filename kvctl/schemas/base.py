@@ -1,6 +1,6 @@
-"""What all documents have in common: their base class, and the texts below their fields.
+"""The base class of all JSON documents, and access to the docstrings of their fields.
 
-Python keeps no docstrings of fields, so they are read from the source file.
+Python does not retain attribute docstrings at runtime, so they are parsed from the source file.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ import msgspec
 
 
 class Document(msgspec.Struct, forbid_unknown_fields=True):
-    """A JSON object that a command prints, with exactly these fields in this order.
+    """A JSON object that a command prints, with exactly the declared fields in order.
 
-    All fields are always there, except those whose default is `msgspec.UNSET`.
+    Every field is always present unless its default is `msgspec.UNSET`.
     """
 
     @classmethod
     def from_report(cls, report: Document) -> Self:
-        """What is printed of a report that knows more."""
+        """Build a document from the matching attributes of a more detailed report."""
         return msgspec.convert(report, cls, from_attributes=True)
 
 
 def class_definition(one: type) -> ast.ClassDef:
-    """A class of a module's outermost level, as its code has it."""
+    """Return the AST node that defines a module-level class."""
     return _classes_of(one.__module__)[one.__name__]
 
 
@@ -38,48 +38,48 @@ def _classes_of(module: str) -> dict[str, ast.ClassDef]:
 
 
 class Field(NamedTuple):
-    """One field, as the code has it."""
+    """A Struct field as declared in the source code."""
 
     name: str
-    """As it is written in a document or a file."""
+    """The serialized name, as it appears in a document or file."""
     kind: str
     default: str
     about: str
 
 
 def fields_of(struct: type) -> list[Field]:
-    """All fields, those of the classes it is made from first."""
+    """Return the fields of a Struct with their docstrings, starting with inherited fields."""
     fields: dict[str, Field] = {}
-    for each in reversed(struct.__mro__):
-        if hasattr(each, "__struct_fields__") and each.__module__.startswith("kvctl"):
-            fields.update((field.name, field) for field in _own_fields(each))
+    for base in reversed(struct.__mro__):
+        if hasattr(base, "__struct_fields__") and base.__module__.startswith("kvctl"):
+            fields.update((field.name, field) for field in _own_fields(base))
     return list(fields.values())
 
 
 def _own_fields(struct: type) -> list[Field]:
     body = class_definition(struct).body
-    written = {one.name: one.encode_name for one in msgspec.structs.fields(struct)}
-    found = []
-    for place, node in enumerate(body):
+    encoded_names = {field.name: field.encode_name for field in msgspec.structs.fields(struct)}
+    fields = []
+    for index, node in enumerate(body):
         if not isinstance(node, ast.AnnAssign) or not isinstance(node.target, ast.Name):
             continue
         if "ClassVar" in ast.unparse(node.annotation):
             continue
-        following = body[place + 1 : place + 2]
+        following = body[index + 1 : index + 2]
         default = "" if node.value is None else ast.unparse(node.value)
-        found.append(
+        fields.append(
             Field(
-                written[node.target.id],
+                encoded_names[node.target.id],
                 ast.unparse(node.annotation),
                 "" if default == "UNSET" else default,
                 _text_of(following),
             )
         )
-    return found
+    return fields
 
 
 def _text_of(nodes: list[ast.stmt]) -> str:
-    """The sentence, if it is one."""
+    """Return the docstring among `nodes` as a single line, or "" if there is none."""
     for node in nodes:
         if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
             return " ".join(str(node.value.value).split())

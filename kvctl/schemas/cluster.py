@@ -1,4 +1,4 @@
-"""Clusters and their nodes: facts, beliefs, ownership, and what commands did to them."""
+"""JSON documents for cluster and node status, gossip, ring ownership and lifecycle commands."""
 
 from __future__ import annotations
 
@@ -194,7 +194,7 @@ class ChangesDocument(Document, kw_only=True):
 
     @property
     def is_at_rest(self) -> bool:
-        """Whether nothing changes, and nobody is behind."""
+        """Whether no change is in progress and no node is lagging behind."""
         return self.phase == "stable" and not self.blocked_by
 
 
@@ -226,7 +226,7 @@ class PlanDocument(Document, kw_only=True):
     def of(
         cls, plan: PlanAnswer, before: QuorumConfig, lost: int, keys_lost: int | None
     ) -> PlanDocument:
-        """`before`: the quorum until now."""
+        """Build the document for a plan. `before` is the quorum configuration before the change."""
         n, r, w = plan.quorum or (before.n, before.r, before.w)
         return cls(
             version=plan.version,

@@ -1,4 +1,4 @@
-"""Keys and their versions; lines of the nodes' logs and events."""
+"""JSON documents for keys and their versions, bulk transfers, and log and event lines."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec import UNSET, UnsetType
 from kvctl.schemas.base import Document
 
 Dot = tuple[str, int]
-"""Node and count: which write it is."""
+"""The node name and counter that together identify a write."""
 
 
 class VersionDocument(Document, kw_only=True):

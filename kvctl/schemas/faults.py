@@ -1,4 +1,4 @@
-"""Injected faults of the network, and what is left of the cluster with them."""
+"""JSON documents for injected network faults and their predicted effect on availability."""
 
 from __future__ import annotations
 

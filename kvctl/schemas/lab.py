@@ -1,4 +1,4 @@
-"""`kvctl lab --script`."""
+"""JSON documents for `kvctl lab` and its subcommands."""
 
 from __future__ import annotations
 

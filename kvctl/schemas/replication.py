@@ -1,6 +1,6 @@
-"""How replicas come together: hints, comparisons of Merkle trees, repair.
+"""JSON documents for hinted handoff and anti-entropy repair.
 
-Queues and pairs are printed as the nodes tell them.
+Hint queues and node pairs are printed exactly as the nodes report them.
 """
 
 from __future__ import annotations

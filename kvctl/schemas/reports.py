@@ -1,4 +1,4 @@
-"""`kvctl bench`, `check`, `demo` and `run`."""
+"""JSON documents for `kvctl bench`, `check` and `demo`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""`kvctl config`. What `kvctl config show` prints is `kvctl_node.config.ClusterConfig`."""
+"""JSON documents for `kvctl config`.
+
+`kvctl config show` has no document here because it prints `kvctl_node.config.ClusterConfig`.
+"""
 
 from __future__ import annotations
 
