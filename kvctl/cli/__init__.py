@@ -1,25 +1,26 @@
-"""The command line: reads arguments, calls `kvctl.client` or `kvctl.cluster`, prints a result.
+"""The command-line interface, a thin layer over `kvctl.client` and `kvctl.cluster`.
 
-The way of `kvctl get user:1`:
+`kvctl get user:1` runs as follows:
 
-1. `app` finds the command in `command_table`, and imports only the module it lives in.
-2. `invocation` has the command's function and its signature. Typer finds the options in the line
-   (`typed_line`), and `parameters` reads the words as the signature says, so that the function gets
-   values. Global options stand before or after the command.
-3. The function (`commands/data/get`) calls the client. It holds no logic of its own.
-4. `kvctl.terminal` prints the result as a table, plain lines or JSON. The JSON itself comes
-   from the result (`kvctl.client.results`), and its types are in `kvctl.schemas`.
-5. `failures` turns an exception into one sentence, a hint and an exit code.
+1. `app` looks up the command in `registry` and imports only the module that defines it.
+2. `context` derives the command's parameters from its function signature. Typer extracts the
+   options (`typer_adapter`), and `parameters` converts the strings to the annotated types. Global
+   options may come before or after the command name.
+3. The command function (in `commands.get`) calls the client. It has no logic of its own.
+4. `kvctl.terminal` prints the result as a table, plain rows or JSON. The result object produces its
+   own JSON (`kvctl.client.results`), whose types are defined in `kvctl.schemas`.
+5. `error_handler` turns any exception into a message, a hint and an exit code.
 
-`commands` has one folder for each purpose: data, manage, observe, experiment. A `get` in a shell
-loop pays for every import, so a command's module is imported when the command runs. That is the one
-way to load late: imports stand at the top of files, and a file holds one command, or a few that
-need the same. The few exceptions name their reason, which the lint rule PLC0415 asks for.
-`commands/data/scan` shows what a new one looks like.
+Startup time matters when `get` runs in a shell loop, so a command's module is imported only when
+the command runs. This is the standard way to defer imports: keep imports at the top of the file,
+and put each command in its own module or with commands that have the same dependencies. The few
+function-level imports state their reason in a PLC0415 lint suppression. Use `commands.scan` as a
+template for a new command.
 
-`options` has those that several commands share, with the words that a shell completes for them.
-`help_text` is what `--help` prints, made from the same signatures. `habits` knows what people type
-who know other tools, and hints at the command meant.
+Other modules:
 
-`manual` has the pages of `kvctl help`, and `demos` plays scenarios that are written in commands.
+* `options`: options that several commands share, and their shell completions.
+* `help_text`: `--help` output, generated from the same signatures.
+* `suggestions`: hints for typos and for commands from other tools.
+* `render`: human-readable output that several commands share.
 """

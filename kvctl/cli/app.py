@@ -1,6 +1,6 @@
-"""`kvctl` itself: finds the command that is named, runs it, and turns a failure into an exit code.
+"""The `kvctl` entry point, which dispatches to a command and maps failures to exit codes.
 
-Only the module of that command is imported.
+Only the module of the requested command is imported.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
 
 COMPLETION_VARIABLE = "_KVCTL_COMPLETE"
-"""Set by a shell that asks how a line goes on."""
+"""The environment variable that a shell sets when it requests completions."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run one command line (default: `sys.argv`); returns the exit code."""
+    """Run a command line (by default `sys.argv`) and return its exit code."""
     words = list(sys.argv[1:] if arguments is None else arguments)
     if COMPLETION_VARIABLE in os.environ:
         words = ["completion", "offer"]
@@ -37,7 +37,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return int(ExitCode.INTERRUPTED)
     except ReaderGoneError:
         return int(ExitCode.DONE)
-    except Exception as error:  # noqa: BLE001 - the top of the process: nothing is above
+    except Exception as error:  # noqa: BLE001 - this is the top-level error handler
         cluster = given["cluster"][-1] if "cluster" in given else None
         return report(error, json=wants_json(words), debug="--debug" in words, cluster=cluster)
 
@@ -58,15 +58,17 @@ def _run(words: list[str], given: Given) -> ExitCode | None:
 
 
 def _help(command: Command | str) -> str:
-    from kvctl.cli.help_text import group_help, help_text  # noqa: PLC0415 - it needs all of Typer
+    from kvctl.cli.help_text import group_help, help_text  # noqa: PLC0415 - imports all of Typer
 
     return help_text(command) if isinstance(command, Command) else group_help(command)
 
 
 def find(words: Sequence[str], given: Given) -> tuple[Command | str, list[str]]:
-    """The command that is named, and the words after its name.
+    """Return the command that `words` names, and the arguments after the name.
 
-    If none is, the name of the group that was, "" for kvctl itself. Raises `InvalidRequestError`.
+    If no command is named, return the group name in its place ("" for the top level). Global
+    options found along the way are added to `given`. Raises `InvalidRequestError` for an unknown
+    command.
     """
     options = fields_of(GlobalOptions)
     rest = take_options("", list(words), options, given, to_the_end=False)
@@ -94,10 +96,10 @@ def find(words: Sequence[str], given: Given) -> tuple[Command | str, list[str]]:
 
 
 def check_options(words: Sequence[str]) -> None:
-    """Read a command line, and do nothing.
+    """Check the option syntax of a command line without running it.
 
-    Raises `InvalidRequestError` for an option that the command does not have, or that lacks its
-    value. Values are not looked at.
+    Raises `InvalidRequestError` if an option is unknown or lacks a value. The values themselves are
+    not validated.
     """
     command, rest = find(words, {})
     if isinstance(command, Command):

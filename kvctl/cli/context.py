@@ -1,8 +1,10 @@
-"""One run of one command: its global options, its output, its cluster, its client.
+"""Command registration, and the context in which a command runs.
 
-Global options stand before or after the command (`kvctl -o json get k`, `kvctl get k -o json`); the
-later one wins. `command` makes a function a command: its parameters are read as `parameters` says,
-and the first one is the `Invocation`.
+The `command` decorator registers a function as a command. The function's first parameter receives
+the `Invocation`, and the others are parsed from the command line as described in `parameters`.
+
+Global options may come before or after the command name (`kvctl -o json get k` or
+`kvctl get k -o json`). If one is repeated, the last value wins.
 """
 
 from __future__ import annotations
@@ -35,13 +37,13 @@ if TYPE_CHECKING:
     from kvctl_node.config import ClusterConfig
 
 REQUEST_TIMEOUT_S = 5.0
-"""How long a request may take when `--timeout` does not say."""
+"""The request timeout when `--timeout` is not given."""
 WAIT_TIMEOUT_S = 30.0
-"""How long a command waits for nodes when `--timeout` does not say."""
+"""The time to wait for nodes when `--timeout` is not given."""
 
 
 class GlobalOptions(Struct, frozen=True):
-    """The options of every command."""
+    """Options that every command accepts."""
 
     cluster: Annotated[
         str | None,
@@ -78,19 +80,21 @@ _DIAGRAM_HELP = {
 
 def _output_option(diagrams: Sequence[OutputFormat]) -> Parameter:
     """Return the -o option of a command that can also print these diagram formats."""
-    about = " ".join(
+    description = " ".join(
         ["Output format, including diagrams.", *(_DIAGRAM_HELP[name] for name in diagrams)]
     )
     unlisted = Unlisted([name for name in DIAGRAMS if name not in diagrams])
-    return Parameter("output", Annotated[OutputFormat, "-o", "--output", about, unlisted], None)
+    return Parameter(
+        "output", Annotated[OutputFormat, "-o", "--output", description, unlisted], None
+    )
 
 
 @cache
 def fields_of(group: type[Struct]) -> tuple[Parameter, ...]:
-    """The options of a group."""
+    """Return a `Parameter` for each field of an option group."""
     hints = get_type_hints(group, include_extras=True)
-    usual = group()
-    return tuple(Parameter(name, hints[name], getattr(usual, name)) for name in hints)
+    defaults = group()
+    return tuple(Parameter(name, hints[name], getattr(defaults, name)) for name in hints)
 
 
 def take_options(
@@ -101,26 +105,29 @@ def take_options(
     *,
     to_the_end: bool = True,
 ) -> list[str]:
-    """Note what is given for each option of a command. Returns the words that belong to none.
+    """Add each option's raw values to `given`, and return the positional arguments.
 
-    Unless it goes `to_the_end`, options count only up to the first such word. Raises
-    `InvalidRequestError` for an option that there is not, or that lacks its value.
+    If `interspersed` is false, parsing stops at the first positional argument. Raises
+    `InvalidRequestError` if an option is unknown or lacks a value.
     """
     if not any(word.startswith("-") for word in (words if to_the_end else words[:1])):
         return words
-    from kvctl.cli.typer_adapter import read_options  # noqa: PLC0415 - Typer takes a third of a `get`
+    from kvctl.cli.typer_adapter import read_options  # noqa: PLC0415 - Typer is a third of a `get`'s run time
 
-    named = [one for one in options if one.flags]
-    return read_options(command, list(words), named, given, to_the_end=to_the_end)
+    flagged = [option for option in options if option.flags]
+    return read_options(command, list(words), flagged, given, to_the_end=to_the_end)
 
 
 class Invocation:
-    """What a command works with: settings, streams, the cluster, a client."""
+    """The context of a running command: its global options, output, cluster and client."""
 
     def __init__(
         self, options: GlobalOptions, *, goes_on: bool = False, draws: bool = False
     ) -> None:
-        """The others: see `command`. Raises `InvalidRequestError` if it cannot print so."""
+        """Create the context. See `command` for the meaning of `ignore_broken_pipe`.
+
+        Raises `InvalidRequestError` if the command does not support the requested output format.
+        """
         if options.output in DIAGRAMS and not draws:
             raise InvalidRequestError(
                 f"this command does not support -o {options.output}",
@@ -132,22 +139,22 @@ class Invocation:
         )
         self.out.goes_on = goes_on
         self.request_timeout_s = options.timeout or REQUEST_TIMEOUT_S
-        """How long one request may take."""
+        """The timeout for a single request."""
         self.wait_timeout_s = options.timeout or WAIT_TIMEOUT_S
-        """How long a command may wait for nodes."""
+        """The maximum time to wait for nodes."""
         self._works_on_cluster = False
-        """Whether the command has opened its cluster: others are none of its business."""
+        """Whether the command has accessed its cluster. If not, errors are not attributed to it."""
 
     def open_cluster(self) -> tuple[ClusterDirectory, ClusterConfig]:
-        """Directory and configuration of an existing cluster, or `ClusterNotFoundError`."""
+        """Return the cluster's directory and configuration, or raise `ClusterNotFoundError`."""
         self._works_on_cluster = True
         return open_cluster(self.options.cluster)
 
     def connect(self, at: At = EVERYWHERE, *, r: int | None = None, w: int | None = None) -> Client:
-        """A client of the cluster; a context manager.
+        """Return a client for the cluster, to be used as a context manager.
 
-        `r` and `w`: those of its requests. Raises `InvalidRequestError` if they are above N, or
-        if there is a level, too.
+        `r` and `w` are the quorums that the command will request. Raises `InvalidRequestError` if
+        they exceed N or are combined with a consistency level.
         """
         at.refuse_with(r, w)
         self._works_on_cluster = True
@@ -158,10 +165,9 @@ class Invocation:
         return client
 
     def cluster(self, *, may_be_new: bool = False) -> Cluster:
-        """The cluster that the command means, with all that can be done to it.
+        """Return the selected `Cluster`, set up to report its progress on stderr.
 
-        What it waits for is printed on stderr. Raises `ClusterNotFoundError`, unless it
-        `may_be_new`.
+        Raises `ClusterNotFoundError` if the cluster does not exist, unless `may_be_new` is true.
         """
         self._works_on_cluster = True
         if not may_be_new:
@@ -171,15 +177,15 @@ class Invocation:
         return kvctl.Cluster(name=name, timeout_s=self.wait_timeout_s, caller=caller)
 
     def tell(self, error: StoreError) -> ExitCode:
-        """Print a failure that does not end the command; the exit code that says the same."""
+        """Print an error without ending the command, and return the matching exit code."""
         return ExitCode(report(error, json=self.out.is_json, cluster=self.options.cluster))
 
     def shown(self, text: str) -> str:
-        """Text with commands in it, as it may be shown: they name the cluster if this one does."""
+        """Add this invocation's `-c` option, if any, to the commands that `text` suggests."""
         return shown_hint(text, self.options.cluster)
 
     def note_if_stopped(self) -> None:
-        """Say so at once where a command would wait without a word for nodes that do not run."""
+        """Print a note if no nodes are running, so that a waiting command does not seem to hang."""
         cluster = self.cluster()
         if not cluster.running_pids():
             self.out.note(
@@ -188,7 +194,7 @@ class Invocation:
             )
 
     def why_unreachable(self, error: ClusterUnreachableError) -> ClusterUnreachableError:
-        """The error that says why nobody answers, if that is because nothing runs there."""
+        """Return a more specific error if the cluster or node is not running, or else `error`."""
         if not self._works_on_cluster:
             return error
         try:
@@ -215,7 +221,7 @@ def _only_node_in(message: str, nodes: Iterable[str]) -> str | None:
 
 
 class Command:
-    """A function that people call by name."""
+    """A registered command: its function, parameters and help text."""
 
     def __init__(self, name: str, function: Callable[..., ExitCode | None]) -> None:
         self.name = name
@@ -229,62 +235,75 @@ class Command:
 
     @property
     def path(self) -> str:
-        """How it is called: `node add`."""
-        groups = (name for name, one in COMMANDS.items() if one.is_group)
+        """The full command name including its group, such as `node add`."""
+        groups = (name for name, entry in COMMANDS.items() if entry.is_group)
         group = next((name for name in groups if COMMANDS[name].module == self.module), "")
         return f"{group} {self.name}".strip()
 
     @cached_property
     def _groups(self) -> dict[str, type[Struct]]:
         hints = get_type_hints(self.function)
-        own = {name: one for name, one in hints.items() if isinstance(one, type(Struct))}
-        return {**own, "global_options": GlobalOptions}
+        groups = {name: hint for name, hint in hints.items() if isinstance(hint, type(Struct))}
+        return {**groups, "global_options": GlobalOptions}
 
     @cached_property
     def parameters(self) -> list[Parameter]:
-        """All arguments and options, the global ones last."""
+        """All arguments and options, with the global options last."""
         hints = get_type_hints(self.function, include_extras=True)
-        found: list[Parameter] = []
-        for name, one in list(inspect.signature(self.function).parameters.items())[1:]:
+        parameters: list[Parameter] = []
+        for name, parameter in list(inspect.signature(self.function).parameters.items())[1:]:
             if name in self._groups:
-                found += fields_of(self._groups[name])
+                parameters += fields_of(self._groups[name])
             else:
-                is_argument = one.kind is not one.KEYWORD_ONLY
-                found.append(Parameter(name, hints[name], one.default, is_argument=is_argument))
+                is_argument = parameter.kind is not parameter.KEYWORD_ONLY
+                parameters.append(
+                    Parameter(name, hints[name], parameter.default, is_argument=is_argument)
+                )
         for option in fields_of(GlobalOptions):
             lists_diagrams = option.name == "output" and self.diagrams
-            found.append(_output_option(self.diagrams) if lists_diagrams else option)
-        return found
+            parameters.append(_output_option(self.diagrams) if lists_diagrams else option)
+        return parameters
 
     def take(self, words: list[str], given: Given) -> list[str]:
-        """Note what is given for each option; the other words. Raises `InvalidRequestError`."""
+        """Add the options in `words` to `given`, and return the positional arguments.
+
+        Raises `InvalidRequestError` if an option is unknown or lacks a value.
+        """
         return take_options(self.path, words, self.parameters, given)
 
     def read(self, words: list[str], given: Given) -> dict[str, Any]:
-        """The value of each parameter. Raises `InvalidRequestError` if the words do not fit."""
-        for one in self.parameters:
-            if not one.flags and words:
-                given[one.name], words = (words, []) if one.takes_many else (words[:1], words[1:])
+        """Bind the positional arguments, and return the converted value of every parameter.
+
+        Raises `InvalidRequestError` if an argument is missing, unexpected or invalid.
+        """
+        for param in self.parameters:
+            if not param.flags and words:
+                given[param.name], words = (
+                    (words, []) if param.takes_many else (words[:1], words[1:])
+                )
         if words:
             nodes = known_nodes(given.get("cluster", [None])[-1])
             raise InvalidRequestError(
                 f"unexpected argument {words[0]!r}",
                 hint=hint_for_more_words(self.path, words[0], nodes),
             )
-        for one in self.parameters:
-            if one.default is inspect.Parameter.empty and one.name not in given:
-                missing = f"missing {'option' if one.flags else 'argument'} {one}"
+        for param in self.parameters:
+            if param.default is inspect.Parameter.empty and param.name not in given:
+                missing = f"missing {'option' if param.flags else 'argument'} {param}"
                 raise InvalidRequestError(missing, hint=help_of(self.path))
         return {
-            one.name: one.read(given[one.name]) if one.name in given else one.default
-            for one in self.parameters
+            param.name: param.read(given[param.name]) if param.name in given else param.default
+            for param in self.parameters
         }
 
     def run(self, words: list[str], given: Given) -> ExitCode | None:
-        """Run it with these arguments. Raises `InvalidRequestError` if they do not fit."""
+        """Convert the arguments and call the command function.
+
+        Raises `InvalidRequestError` if the arguments are invalid.
+        """
         values = self.read(words, given)
         for name, group in self._groups.items():
-            values[name] = group(**{one: values.pop(one) for one in group.__struct_fields__})
+            values[name] = group(**{field: values.pop(field) for field in group.__struct_fields__})
         options = values.pop("global_options")
         invocation = Invocation(options, goes_on=self.goes_on, draws=bool(self.diagrams))
         try:
@@ -297,13 +316,15 @@ _registered: list[Command] = []
 
 
 def commands_in(module: str) -> dict[str, Command]:
-    """The commands of a module, which is imported for that."""
+    """Import a module and return its commands by name."""
     import_module(module)
-    return {one.name: one for one in _registered if one.module == module}
+    return {
+        registered.name: registered for registered in _registered if registered.module == module
+    }
 
 
 def all_commands() -> Iterator[Command]:
-    """Every command there is; imports all of them."""
+    """Yield every command, importing all command modules."""
     for module in dict.fromkeys(entry.module for entry in COMMANDS.values()):
         yield from commands_in(module).values()
 
@@ -315,21 +336,21 @@ CommandFunction = Callable[Concatenate[Invocation, Parameters], ExitCode | None]
 def command(
     name: str, *, goes_on: bool = False, draws: bool | Sequence[OutputFormat] = False
 ) -> Callable[[CommandFunction[Parameters]], CommandFunction[Parameters]]:
-    """Register a function as a command.
+    """Return a decorator that registers a function as a command.
 
-    The docstring is the help text: its first line is the summary, and its examples are shown below
-    the options. The function returns its exit code, if that is not 0.
+    The function's docstring is the help text: the first line is the summary, and the examples are
+    shown below the options. The function returns an exit code, or None for success.
 
-    `goes_on`: a closed stdout does not end the command. This is for commands that change something,
-    and for those whose exit code is the answer. `draws`: the diagram formats that the command can
-    print, or True for all of them.
+    Set `ignore_broken_pipe` to keep the command running after stdout is closed. Use it for commands
+    that make changes or whose exit code is their result. `diagrams` lists the diagram formats that
+    the command can print, or is True for all of them.
     """
 
     def register(function: CommandFunction[Parameters]) -> CommandFunction[Parameters]:
-        made = Command(name, function)
-        made.goes_on = goes_on
-        made.diagrams = DIAGRAMS if draws is True else draws or ()
-        _registered.append(made)
+        definition = Command(name, function)
+        definition.goes_on = goes_on
+        definition.diagrams = DIAGRAMS if draws is True else draws or ()
+        _registered.append(definition)
         return function
 
     return register

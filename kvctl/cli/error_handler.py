@@ -1,9 +1,9 @@
-"""The one place where a failure becomes a sentence, a hint and an exit code.
+"""Central error handling, which turns an exception into a message, a hint and an exit code.
 
-A command that fails raises a `StoreError` with one plain sentence. This module prints it to stderr,
-as text or, with `-o json`, as `{"error": {"code", "kind", "message", "hint"}}`. The exit code comes
-from `kvctl.errors.exit_code_of`. Only `--debug` shows a traceback. A closed stdout is no failure
-(`terminal/streams`). Ctrl-C ends with 130.
+A failing command raises a `StoreError` with a one-line message. This module prints it to stderr as
+text or, with `-o json`, as `{"error": {"code", "kind", "message", "hint"}}`. The exit code comes
+from `kvctl.errors.exit_code_of`. A traceback is printed only with `--debug`. A closed stdout is not
+an error (see `kvctl.terminal.streams`), and Ctrl-C exits with code 130.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ _HINTS = {
 
 
 def report(error: Exception, *, json: bool, debug: bool = False, cluster: str | None = None) -> int:
-    """Print on stderr why a command failed, whatever it was; the exit code that says the same.
+    """Print any exception to stderr as an error message, and return the matching exit code.
 
-    `cluster` is the one that was named with `-c`: shown commands name it, too.
+    `cluster` is the value of `-c`, which is added to the commands that the hint suggests.
     """
     if debug:
         print_error_lines("".join(traceback.format_exception(error)))
@@ -49,24 +49,24 @@ def report(error: Exception, *, json: bool, debug: bool = False, cluster: str | 
 
 
 def _described(error: Exception, *, debug: bool) -> tuple[str, str, str]:
-    """Kind, sentence and hint. What nobody expected is a defect."""
+    """Return the error's kind, message and hint. An unexpected exception is reported as a bug."""
     if isinstance(error, StoreError):
         return error.kind, error.message, error.hint
     if isinstance(error, OSError):
-        about = f"{error.filename}: " if error.filename else ""
-        reason = f"system error: {about}{error.strerror or error}"
+        prefix = f"{error.filename}: " if error.filename else ""
+        reason = f"system error: {prefix}{error.strerror or error}"
         return "system", reason, _HINTS.get(error.errno or 0, "")
     hint = "" if debug else "run the command again with --debug to see the traceback"
-    told = " ".join(f"{type(error).__name__}: {error}".split())
-    return "defect", f"internal error: {told}", hint
+    summary = " ".join(f"{type(error).__name__}: {error}".split())
+    return "defect", f"internal error: {summary}", hint
 
 
 def shown_hint(hint: str, cluster: str | None) -> str:
-    """A hint whose commands name the cluster that this command was told with `-c`."""
+    """Add `-c CLUSTER` to the commands in a hint, unless `cluster` is None."""
     return hint if cluster is None else for_cluster(hint, cluster, list(COMMANDS))
 
 
-def print_error_document(code: int, kind: str, message: str, hint: str, **more: Any) -> None:
-    """An error as a JSON document, on a line of stderr."""
-    details = {"code": code, "kind": kind, "message": message, "hint": hint, **more}
+def print_error_document(code: int, kind: str, message: str, hint: str, **extra: Any) -> None:
+    """Print an error to stderr as a single line of JSON."""
+    details = {"code": code, "kind": kind, "message": message, "hint": hint, **extra}
     print_error_lines(printable_json(msgspec.json.encode({"error": details}).decode()))

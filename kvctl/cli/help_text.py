@@ -1,6 +1,6 @@
-"""What `--help` prints: of a command its parameters, of a group its commands.
+"""The `--help` output for commands and command groups.
 
-Only `kvctl --help` lists the global options. Every other help text points to it.
+Only `kvctl --help` lists the global options. Every other help text refers to it.
 """
 
 from __future__ import annotations
@@ -22,28 +22,30 @@ _COMMAND = "[OPTIONS] COMMAND [ARGS]..."
 
 
 def help_text(command: Command) -> str:
-    """Usage, description, arguments, options, examples."""
-    own = [one for one in command.parameters if one not in fields_of(GlobalOptions)]
-    shown = typer_command(own, help=f"{command.summary}\n\n{command.about}")
-    shown.texts = {"Global options": _GLOBAL_OPTIONS, "Examples": command.examples}
-    return written_help(command.path, shown)
+    """Return a command's help: usage, description, arguments, options and examples."""
+    parameters = [param for param in command.parameters if param not in fields_of(GlobalOptions)]
+    page = typer_command(parameters, help=f"{command.summary}\n\n{command.about}")
+    page.texts = {"Global options": _GLOBAL_OPTIONS, "Examples": command.examples}
+    return written_help(command.path, page)
 
 
 def group_help(name: str) -> str:
-    """The commands of a group; "": all of kvctl."""
+    """Return the help for a command group, or for kvctl itself if `name` is empty."""
     if not name:
-        shown = typer_command(fields_of(GlobalOptions), help=_ABOUT, options_metavar=_COMMAND)
-        shown.options_title = "Global options"
-        shown.lists = {
-            title: [(each, entry.summary) for each, entry in section.items()]
+        page = typer_command(fields_of(GlobalOptions), help=_ABOUT, options_metavar=_COMMAND)
+        page.options_title = "Global options"
+        page.lists = {
+            title: [(command_name, entry.summary) for command_name, entry in section.items()]
             for title, section in SECTIONS.items()
         }
-        shown.texts = _ROOT_TEXTS
-        return written_help(name, shown)
+        page.texts = _ROOT_TEXTS
+        return written_help(name, page)
     entry = COMMANDS[name]
     commands = commands_in(entry.module)
-    examples = commands[entry.usual].examples if entry.usual else ""  # it runs if none is named
-    shown = typer_command((), help=entry.summary, options_metavar=_COMMAND)
-    shown.lists = {"Commands": [(each, one.summary) for each, one in commands.items()]}
-    shown.texts = {"Global options": _GLOBAL_OPTIONS, "Examples": examples}
-    return written_help(name, shown)
+    examples = commands[entry.usual].examples if entry.usual else ""  # from the default command
+    page = typer_command((), help=entry.summary, options_metavar=_COMMAND)
+    page.lists = {
+        "Commands": [(command_name, command.summary) for command_name, command in commands.items()]
+    }
+    page.texts = {"Global options": _GLOBAL_OPTIONS, "Examples": examples}
+    return written_help(name, page)

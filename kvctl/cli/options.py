@@ -1,7 +1,7 @@
-"""Options and arguments that several commands share, and the words that a shell completes for them.
+"""Options and arguments that several commands share, and their shell completions.
 
-Where nothing is offered, the shell completes files, which is wrong for everything listed here. It
-asks at every press of the tab key, so one small file is read, and no node is asked.
+Without a completer the shell offers file names, which suit none of these options. Completers run on
+every Tab press, so they read at most one small file and never contact a node.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from kvctl.paths import cluster_names, open_cluster
 from kvctl_node.config import NODES_MAX
 from kvctl_node.errors import InvalidRequestError, StoreError
 
-# ------------------------------------------------------------------ words that are known
+# ------------------------------------------------------------------ completers
 
 
 def known_clusters(_: str | None) -> Iterable[str]:
@@ -25,12 +25,12 @@ def known_clusters(_: str | None) -> Iterable[str]:
 
 
 def known_nodes(cluster: str | None) -> Sequence[str]:
-    """Names of nodes, and `@b` for all of the data center b; none if there is no cluster."""
+    """Return the node names and `@DC` selectors, or nothing if the cluster cannot be opened."""
     try:
         config = open_cluster(cluster)[1]
     except StoreError:
         return ()
-    return [*config.names, *(f"@{center}" for center in config.replicas)]
+    return [*config.names, *(f"@{dc}" for dc in config.replicas)]
 
 
 def known_centers(cluster: str | None) -> Iterable[str]:
@@ -42,17 +42,17 @@ def among(words: Iterable[str]) -> Known:
 
 
 def known_settings(names: Iterable[str]) -> Known:
-    """`NAME=`, and the values if there are only a few."""
-    few = {"mode": ("sloppy", "strict"), "durability": ("os", "fsync")}
-    return lambda _: (f"{one}={each}" for one in names for each in few.get(one, ("",)))
+    """Return a completer that offers `NAME=`, with each value for settings that have choices."""
+    choices = {"mode": ("sloppy", "strict"), "durability": ("os", "fsync")}
+    return lambda _: (f"{name}={value}" for name in names for value in choices.get(name, ("",)))
 
 
 # ------------------------------------------------------------------ options
 
 Mode = Literal["sloppy", "strict"]
-"""Who may count toward R and W."""
+"""The quorum mode, which determines whether fallback nodes count toward R and W."""
 Level = Literal["local", "quorum", "each"]
-"""In which data centers a request needs a quorum."""
+"""The consistency level, which determines the data centers that need a quorum."""
 NODE_COUNT = Between(1, NODES_MAX)
 
 Key = Annotated[bytes, "KEY", "Key (UTF-8 text, up to 1 KiB)."]
@@ -86,7 +86,7 @@ Explain = Annotated[bool, "Print an explanation of the output to stderr."]
 
 
 class At(Struct, frozen=True):
-    """Where requests are made, in a cluster of several data centers."""
+    """The `--level` and `--dc` options for clusters with multiple data centers."""
 
     level: Annotated[
         Level | None,
@@ -101,7 +101,7 @@ class At(Struct, frozen=True):
     ] = None
 
     def refuse_with(self, r: int | None, w: int | None) -> None:
-        """Raises `InvalidRequestError` if there is a level and a number of replicas."""
+        """Raise `InvalidRequestError` if `--level` is combined with `-r` or `-w`."""
         if self.level is not None and (r, w) != (None, None):
             raise InvalidRequestError(
                 "--level cannot be combined with -r or -w",
@@ -112,23 +112,20 @@ class At(Struct, frozen=True):
 
 EVERYWHERE = At()
 
-# ------------------------------------------------------------------ checks
+# ------------------------------------------------------------------ validation
 
 
 def refuse_together(**given: object) -> None:
-    """Raises `InvalidRequestError` if several of these options were given: only one can be."""
-    were_given = [name for name, value in given.items() if value is not None and value is not False]
-    named = [f"--{name.strip('_').replace('_', '-')}" for name in were_given]
-    if len(named) > 1:
-        listed = f"{', '.join(named[:-1])} and {named[-1]}"
+    """Raise `InvalidRequestError` if more than one of these options was given."""
+    present = [name for name, value in given.items() if value is not None and value is not False]
+    flags = [f"--{name.strip('_').replace('_', '-')}" for name in present]
+    if len(flags) > 1:
+        listed = f"{', '.join(flags[:-1])} and {flags[-1]}"
         raise InvalidRequestError(f"{listed} cannot be used together")
 
 
 def refuse_file(directory: Path, hint: str) -> None:
-    """Raises `InvalidRequestError` if a file is where a directory was named, or a part of its path.
-
-    `hint` says what to name instead.
-    """
-    place = next(place for place in (directory, *directory.parents) if place.exists())
-    if not place.is_dir():
-        raise InvalidRequestError(f"{place} is a file, not a directory", hint=hint)
+    """Raise `InvalidRequestError` with `hint` if `directory` or one of its parents is a file."""
+    existing = next(existing for existing in (directory, *directory.parents) if existing.exists())
+    if not existing.is_dir():
+        raise InvalidRequestError(f"{existing} is a file, not a directory", hint=hint)

@@ -1,32 +1,34 @@
-"""What a command is given, read as the signature of its function says.
+"""Parsing of command-line values, driven by the signature of the command function.
 
     def get(
         run: Invocation,
         keys: Annotated[list[bytes], "KEY", "One key or several."],
         *,
         r: Annotated[int | None, "-r", "Read quorum.", Between(1)] = None,
-        at: At,
+        at: DcOptions,
     ) -> None:
 
-Before the `*` stand arguments, behind it options. An option has the parameter's name, unless texts
-that begin with a dash name it. The last text says what it is for, and one before that stands for
-the value. A function gives the words that a shell completes. A Struct is a group of options.
+Parameters before the `*` are positional arguments, and those after it are options. In the
+`Annotated` metadata, strings that start with a dash are the option's flags, which default to the
+parameter name. The last remaining string is the help text, and an optional string before it is the
+metavar. A function supplies shell completions. A Struct parameter is a group of options.
 
-The type says how words are read, so that a command has values at hand and no texts:
+The type determines how the text is converted, so commands receive typed values:
 
     bool               a flag
-    int, float         a number, `Between` two others if that is said
-    Literal, an Enum   one of these words; those that are `Unlisted` are not advertised
-    str, Path, bytes   as it is; bytes are those that the shell passed, in any locale
-    Seconds            200ms, 5s, 1h30m; Milliseconds need their unit
-    Share              10%
-    list[T]            each word by itself
-    Names              names, with commas or without: n1,n2 n3
+    int, float         a number, optionally limited by `Between`
+    Literal, an Enum   one of the choices; `Unlisted` choices are not advertised
+    str, Path, bytes   unchanged; bytes are exactly what the shell passed, in any locale
+    Seconds            200ms, 5s, 1h30m; Milliseconds requires a unit
+    Percentage         10%
+    list[T]            one element per argument
+    Names              names separated by commas or spaces: n1,n2 n3
     dict[str, T]       n1=2,n2=1
 
-What a shell variable leaves that is not set must not change what a command does: `kvctl isolate n1
---for "$time"` would cut n1 off for ever, and `kvctl backup "$dir"` write into this directory. So an
-empty word is refused, except where an empty text means something.
+An unset shell variable must not change what a command does. Otherwise
+`kvctl isolate n1 --for "$time"` would isolate n1 indefinitely, and `kvctl backup "$dir"` would
+write to the current directory. Empty arguments are therefore rejected, except for the parameters in
+`MAY_BE_EMPTY`.
 """
 
 from __future__ import annotations
@@ -49,13 +51,14 @@ Milliseconds = NewType("Milliseconds", int)
 Share = NewType("Share", float)
 Names = tuple[str, ...]
 Given = dict[str, list[str]]
-"""Name of a parameter → the words that were given for it."""
+"""The unparsed command-line values of each parameter, by parameter name."""
 Known = Callable[[str | None], Iterable[str]]
-"""The words that fit in the cluster of that name (None: the one that is meant without `-c`)."""
+"""A function that returns completions for a cluster name (None for the default cluster)."""
 
 MAY_BE_EMPTY = frozenset(("value", "prefix", "words", "cluster"))
-"""Parameters that may be: a value, the prefix of all keys, the arguments of another program. Who
-opens the cluster "" is told what counts without a name."""
+"""Parameters that accept an empty string: a value, a prefix that matches all keys, and another
+program's arguments. An empty cluster name gets a more specific error when the cluster is opened.
+"""
 _STANDS_FOR = {
     int: "N",
     float: "X",
@@ -66,17 +69,20 @@ _STANDS_FOR = {
 }
 _READERS: dict[Any, Callable[[str, str], Any]] = {
     bytes: lambda word, _: os.fsencode(word),
-    Seconds: lambda word, named: parse_duration(word, option=named),
-    Milliseconds: lambda word, named: max(
-        1, round(parse_duration(word, option=named, bare=False) * 1000)
+    Seconds: lambda word, label: parse_duration(word, option=label),
+    Milliseconds: lambda word, label: max(
+        1, round(parse_duration(word, option=label, bare=False) * 1000)
     ),
-    Share: lambda word, named: parse_share(word, option=named),
+    Share: lambda word, label: parse_share(word, option=label),
 }
 
 
 class Between(NamedTuple):
-    """The numbers that are taken. A whole one beyond 64 bits, which no node could be told, means
-    the largest that fits: nothing is ever counted so far."""
+    """The inclusive range of a numeric parameter.
+
+    An integer that exceeds 64 bits cannot be sent to a node, so it is clamped to the largest one
+    that fits. No real count reaches that value.
+    """
 
     least: float = -inf
     most: float = inf
@@ -89,19 +95,19 @@ class Unlisted(NamedTuple):
 
 
 class Parameter:
-    """An option or an argument."""
+    """An option or positional argument of a command."""
 
     def __init__(self, name: str, hint: Any, default: Any, *, is_argument: bool = False) -> None:
-        """`hint`: `Annotated`, as described above."""
-        kind, *said = get_args(hint)
-        texts = [one for one in said if isinstance(one, str)]
-        flags = [one for one in texts if one.startswith("-")]
-        *value, self.about = (one for one in texts if one not in flags)
+        """Build a parameter from an `Annotated` type hint, as described in the module docstring."""
+        kind, *metadata = get_args(hint)
+        texts = [item for item in metadata if isinstance(item, str)]
+        flags = [item for item in texts if item.startswith("-")]
+        *metavar, self.about = (item for item in texts if item not in flags)
         self.name = name
         self.default = default
         self.kind = get_args(kind)[0] if NoneType in get_args(kind) else kind
         self.flags = [] if is_argument else flags or [f"--{name.strip('_').replace('_', '-')}"]
-        """How the option is called; none of an argument."""
+        """The option's flags, such as `-r`. Empty for a positional argument."""
         self.choices: Sequence[str] = ()
         if get_origin(self.kind) is Literal:
             self.choices = get_args(self.kind)
@@ -109,13 +115,13 @@ class Parameter:
             self.choices = tuple(self.kind)
         self.accepted_choices = self.choices
         """All valid choices, including the unlisted ones that `choices` omits."""
-        unlisted = next((one.choices for one in said if isinstance(one, Unlisted)), ())
+        unlisted = next((item.choices for item in metadata if isinstance(item, Unlisted)), ())
         self.choices = tuple(choice for choice in self.choices if choice not in unlisted)
         self.value = f"<{'|'.join(self.choices)}>" if self.choices else ""
-        """What stands for the value in the help."""
-        self.value = "".join(value) or self.value or _STANDS_FOR.get(self.kind, name.upper())
-        self.known: Known | None = next((one for one in said if callable(one)), None)
-        self._limits = next((one for one in said if isinstance(one, Between)), Between())
+        """The placeholder for the value in help text."""
+        self.value = "".join(metavar) or self.value or _STANDS_FOR.get(self.kind, name.upper())
+        self.known: Known | None = next((item for item in metadata if callable(item)), None)
+        self._limits = next((item for item in metadata if isinstance(item, Between)), Between())
 
     def __str__(self) -> str:
         return max(self.flags, key=len, default=self.value.strip("[].,"))
@@ -125,7 +131,7 @@ class Parameter:
         return get_origin(self.kind) in (list, tuple)
 
     def read(self, words: Sequence[str]) -> Any:
-        """What the command gets. Raises `InvalidRequestError`."""
+        """Convert the raw strings to the parameter's type, or raise `InvalidRequestError`."""
         if self.kind is bool:
             return True
         if "" in words and self.name not in MAY_BE_EMPTY:
@@ -136,10 +142,10 @@ class Parameter:
             return tuple(split_list(words))
         if get_origin(self.kind) is dict:
             kind = get_args(self.kind)[1]
-            assigned = assignments(words, named=str(self), example=self.value)
-            return {name: self._read(one, kind, f"{self} for {name}") for name, one in assigned}
+            pairs = assignments(words, named=str(self), example=self.value)
+            return {name: self._read(text, kind, f"{self} for {name}") for name, text in pairs}
         if get_origin(self.kind) is list:
-            return [self._read(one, get_args(self.kind)[0], str(self)) for one in words]
+            return [self._read(text, get_args(self.kind)[0], str(self)) for text in words]
         return self._read(words[-1], self.kind, str(self))
 
     def _read(self, word: str, kind: Any, named: str) -> Any:
@@ -154,13 +160,13 @@ class Parameter:
         return kind(word) if isinstance(kind, type) else word
 
     def _number(self, word: str, kind: Any, named: str) -> Any:
-        least, most = self._limits
+        minimum, maximum = self._limits
         try:
             number = kind(word)
         except ValueError:
             number = nan
-        if least <= number <= most:
-            return min(number, sys.maxsize) if kind is int and least > -inf else number
+        if minimum <= number <= maximum:
+            return min(number, sys.maxsize) if kind is int and minimum > -inf else number
         expected = _describe_range(kind, self._limits)
         raise InvalidRequestError(f"{named} must be {expected}, not {word[:80]!r}")
 
@@ -168,18 +174,18 @@ class Parameter:
 def _describe_range(kind: type, limits: Between) -> str:
     """Describe the accepted numbers, for example "an integer from 1 to 256"."""
     noun, spec = ("an integer", ".0f") if kind is int else ("a number", "g")
-    least, most = limits
-    if least == -inf:
+    minimum, maximum = limits
+    if minimum == -inf:
         return noun
-    if most < inf:
-        return f"{noun} from {least:{spec}} to {most:{spec}}"
-    if kind is int and least in (0, 1):
-        return "a positive integer" if least else "a non-negative integer"
-    return f"{noun} of at least {least:{spec}}"
+    if maximum < inf:
+        return f"{noun} from {minimum:{spec}} to {maximum:{spec}}"
+    if kind is int and minimum in (0, 1):
+        return "a positive integer" if minimum else "a non-negative integer"
+    return f"{noun} of at least {minimum:{spec}}"
 
 
 def assignments(words: Iterable[str], *, named: str, example: str) -> Iterable[tuple[str, str]]:
-    """Name and value of each part of `n1=2,n2=1`. Raises `InvalidRequestError`."""
+    """Parse `n1=2,n2=1` into (name, value) pairs, or raise `InvalidRequestError`."""
     assigned: dict[str, str] = {}
     for part in split_list(words):
         name, _, value = part.partition("=")

@@ -1,8 +1,8 @@
-"""Every command by name: the module it lives in, and the line that `kvctl --help` shows of it.
+"""The table of all commands, with their modules and `kvctl --help` summaries.
 
-A command's module is imported only when the command runs, because `kvctl get` should not pay for
-the imports of all others. So the summaries stand here a second time; a test compares them with the
-commands' own.
+A command's module is imported only when the command runs, so that `kvctl get` does not pay for the
+imports of other commands. The summaries are therefore duplicated here, and a test checks that they
+match the command docstrings.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from typing import NamedTuple
 
 
 class Entry(NamedTuple):
-    """Where a command lives."""
+    """The registry entry of a top-level command or command group."""
 
     module: str
     summary: str
     is_group: bool
-    """Whether the module's commands are commands of this one."""
+    """Whether the module's commands are subcommands of this entry."""
     usual: str
-    """Of a group, the command that runs if none is named; "" if one has to be."""
+    """The subcommand to run if none is named, or "" if a subcommand is required."""
     only_reads: bool
 
 
@@ -88,8 +88,11 @@ Shell
     completion* completion/  Set up shell completion for bash, zsh or fish.
     schema*     schema       Print the JSON Schema of a command's -o json output.
 """
-"""Name, module in `kvctl.cli.commands` and summary. A star: it changes
-nothing, whatever its options. A slash: it is a group."""
+"""The name, module (in `kvctl.cli.commands`) and summary of each command.
+
+A `*` marks a command that is read-only with any options. A `/` marks a group, and may be followed
+by the group's default subcommand.
+"""
 
 
 def _read(table: str) -> dict[str, dict[str, Entry]]:
@@ -98,17 +101,21 @@ def _read(table: str) -> dict[str, dict[str, Entry]]:
         if not line.startswith(" "):
             section = sections[line] = {}
             continue
-        name, place, summary = line.split(maxsplit=2)
-        module, group, usual = place.partition("/")
+        name, location, summary = line.split(maxsplit=2)
+        module, group, default_command = location.partition("/")
         entry = Entry(
-            f"kvctl.cli.commands.{module}", summary, bool(group), usual, name.endswith("*")
+            f"kvctl.cli.commands.{module}",
+            summary,
+            bool(group),
+            default_command,
+            name.endswith("*"),
         )
         section[name.rstrip("*")] = entry
     return sections
 
 
 SECTIONS = _read(_TABLE)
-"""Title in `kvctl --help` → command → where it lives."""
+"""The command entries, grouped by their heading in `kvctl --help`."""
 COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 ALIASES: dict[str, tuple[str, ...]] = {
     "delete": ("del",),
@@ -117,4 +124,4 @@ ALIASES: dict[str, tuple[str, ...]] = {
     "ps": ("status",),
     "rm": ("del",),
 }
-"""Names from other tools → the command here."""
+"""Command names from other tools, mapped to the equivalent kvctl arguments."""

@@ -3,7 +3,7 @@
 A hint is only a suggestion; kvctl never runs it. The equivalents for other tools come from the
 tables of the `coming-from` manual page. The first column has what the user typed, and the second
 has either one code span ("did you mean ...?") or the complete hint. Further columns are ignored.
-(`command_table.ALIASES` has the few foreign names that kvctl does accept.)
+(`registry.ALIASES` has the few foreign names that kvctl does accept.)
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from functools import cache
 from kvctl.cli.registry import COMMANDS
 from kvctl.manual.pages import page_text
 from kvctl.text.command_hints import kvctl_command
-from kvctl.text.escaping import command as command_words
+from kvctl.text.escaping import command as shell_join
 from kvctl_node.config.suggestions import did_you_mean, nearest
 
 _ROW = re.compile(r"^\| (`[^|]+`) \| ([^|]+) \|", re.MULTILINE)
 _CODE = re.compile(r"`([^`]+)`")
 _OPTION = re.compile(r"(?<![\w-])--?[A-Za-z][\w-]*")
 _SLIP = 0.8
-"""How much alike a word and a command are that differ in a letter, or in two of a long word."""
+"""Minimum similarity for a typo: one wrong letter, or two in a long word."""
 _SIMILAR = 0.7
 """Minimum similarity for any suggestion. Unrelated words reach 0.67 (`drain` and `ring`)."""
 
@@ -30,7 +30,7 @@ _SIMILAR = 0.7
 def equivalents() -> list[tuple[str, str]]:
     """Return (typed words, second column) for each entry in the tables of the manual page."""
     rows = _ROW.findall(page_text("coming-from"))
-    return [(typed, here) for words, here in rows for typed in _CODE.findall(words)]
+    return [(typed, equivalent) for words, equivalent in rows for typed in _CODE.findall(words)]
 
 
 @cache
@@ -40,30 +40,31 @@ def _meant() -> dict[str, str]:
 
 def habit(*words: str) -> str:
     """Return the manual's hint for these words, or "" if it has none."""
-    here = _meant().get(" ".join(words), "")
-    hint = f"did you mean {here}?" if _CODE.fullmatch(here) else here
+    equivalent = _meant().get(" ".join(words), "")
+    hint = f"did you mean {equivalent}?" if _CODE.fullmatch(equivalent) else equivalent
     # On a terminal, commands keep their backticks and options do not.
     return _CODE.sub(lambda span: span[1] if span[1].startswith("-") else span[0], hint)
 
 
-def hint_for_command(wrong: str, *more: str) -> str:
-    """For an unknown command; `more` are the words after it.
+def hint_for_command(wrong: str, *following: str) -> str:
+    """Return the hint for an unknown command, given the arguments that follow it.
 
-    First comes what other tools call it, then commands with the same letters in another order, then
-    similar ones that only read, then those of which it is a slip. So `helo` suggests `help` and not
-    `heal`. Last comes a command that stands behind its argument: `n1 kill`.
+    Candidates are tried in order: equivalents from other tools, anagrams, similar read-only
+    commands, and likely typos of any command. Preferring read-only commands makes `helo` suggest
+    `help` rather than `heal`. The last candidate is a command typed after its argument, as in
+    `n1 kill`.
     """
-    turned = more[0] if more and more[0] in COMMANDS else ""
-    reading = [
+    swapped = following[0] if following and following[0] in COMMANDS else ""
+    read_only = [
         name for name, entry in COMMANDS.items() if entry.only_reads and name[0] == wrong[:1]
     ]
     return (
-        habit(wrong, *more[:1])
+        habit(wrong, *following[:1])
         or habit(wrong)
         or did_you_mean(wrong, [name for name in COMMANDS if sorted(name) == sorted(wrong)])
-        or did_you_mean(wrong, reading, cutoff=_SIMILAR)
+        or did_you_mean(wrong, read_only, cutoff=_SIMILAR)
         or did_you_mean(wrong, COMMANDS, cutoff=_SLIP)
-        or (turned and f"did you mean `{command_words(turned, wrong)}`?")
+        or (swapped and f"did you mean `{shell_join(swapped, wrong)}`?")
         or "run `kvctl --help` to list the commands"
     )
 
@@ -81,15 +82,15 @@ def hint_for_option(command: str, wrong: str, known: Iterable[str], words: Seque
     known = list(known)
     general = habit(wrong)
     if command and not set(_OPTION.findall(general)).intersection(known):
-        general = ""  # it suggests options that this command does not have either
-    said = habit(command, wrong) or general
+        general = ""  # The hint suggests options that this command also lacks.
+    hint = habit(command, wrong) or general
     name = wrong.lstrip("-")
-    if said or f"-{name}" in known:
-        return said or f"did you mean -{name}?"
-    # Without the dashes, which would make all of them alike.
-    near = nearest(name, (one[2:] for one in known if one.startswith("--")), _SIMILAR)
-    if near:
-        return f"did you mean {' or '.join(f'--{one}' for one in near)}?"
+    if hint or f"-{name}" in known:
+        return hint or f"did you mean -{name}?"
+    # Compare without the dashes, which would make all options look similar.
+    similar = nearest(name, (flag[2:] for flag in known if flag.startswith("--")), _SIMILAR)
+    if similar:
+        return f"did you mean {' or '.join(f'--{flag}' for flag in similar)}?"
     return (_may_be_value(wrong, words) and habit(command, "-...")) or help_of(command)
 
 
@@ -99,9 +100,9 @@ def _may_be_value(wrong: str, words: Sequence[str]) -> bool:
 
 
 def hint_for_more_words(command: str, word: str, nodes: Iterable[str]) -> str:
-    """For a command with more words than it takes; `nodes` are those there are."""
-    of_a_node = habit(command, "NODE").replace("NODE", word) if word in nodes else ""
-    return of_a_node or habit(command, "...") or help_of(command)
+    """Return the hint for an unexpected argument. `nodes` has the cluster's node names."""
+    node_hint = habit(command, "NODE").replace("NODE", word) if word in nodes else ""
+    return node_hint or habit(command, "...") or help_of(command)
 
 
 def help_of(command: str) -> str:
@@ -109,7 +110,7 @@ def help_of(command: str) -> str:
 
 
 def hint_for_pattern(key: str) -> str:
-    """For a key that is not found and looks like a pattern; "" if it does not."""
+    """Return a hint if a missing key looks like a wildcard pattern, or "" otherwise."""
     prefix = key.removesuffix("*")
     if prefix == key or "*" in prefix:
         return ""

@@ -1,13 +1,13 @@
-"""A command as Typer has it: Typer finds the options in a line, and writes the help.
+"""An adapter that uses Typer to extract options from a command line and to format help.
 
-It is told that each value is text. What the text means is said by the parameter's own type
-(`parameters`). So Typer never makes its validators, which takes longer than a whole `kvctl get`.
+Every value is declared to Typer as a string, and `parameters` does the type conversion. This keeps
+Typer from building its validators, which takes longer than an entire `kvctl get`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from inspect import Parameter as Place
+from inspect import Parameter as SignatureParameter
 from inspect import Signature
 from textwrap import dedent, indent
 from typing import Annotated, Any
@@ -26,7 +26,7 @@ Rows = Sequence[tuple[str, str]]
 
 
 class ListedCommand(TyperCommand):
-    """Its help also has lists under titles, such as the commands of a group."""
+    """A Typer command whose help has extra sections, such as a list of subcommands."""
 
     arguments: Rows = ()
     options_title = "Options"
@@ -52,48 +52,57 @@ def _write(formatter: Any, title: str, rows: Rows) -> None:
             formatter.write_dl(rows)
 
 
-def typer_command(parameters: Iterable[Parameter], **about: Any) -> ListedCommand:
-    """A command with these parameters. `about`: help and the like, as `Typer.command` takes it."""
+def typer_command(parameters: Iterable[Parameter], **settings: Any) -> ListedCommand:
+    """Build a Typer command with these parameters. `settings` is passed to `Typer.command`."""
 
     def never_called() -> None:
-        """Commands are run by `invocation`."""
+        """Do nothing. `Command.run` calls the real function."""
 
     parameters = list(parameters)
-    places = [
-        Place(one.name, Place.KEYWORD_ONLY, default=_default(one), annotation=_for_typer(one))
-        for one in parameters
+    signature_params = [
+        SignatureParameter(
+            param.name,
+            SignatureParameter.KEYWORD_ONLY,
+            default=_default(param),
+            annotation=_for_typer(param),
+        )
+        for param in parameters
     ]
-    vars(never_called)["__signature__"] = Signature(places)
-    never_called.__annotations__ = {place.name: place.annotation for place in places}
+    vars(never_called)["__signature__"] = Signature(signature_params)
+    never_called.__annotations__ = {
+        signature_param.name: signature_param.annotation for signature_param in signature_params
+    }
     app = typer.Typer(add_completion=False, rich_markup_mode=None)
-    app.command(cls=ListedCommand, add_help_option=False, **about)(never_called)
-    made = get_command(app)
-    assert isinstance(made, ListedCommand)
-    made.arguments = [(str(one), one.about) for one in parameters if not one.flags]
-    return made
+    app.command(cls=ListedCommand, add_help_option=False, **settings)(never_called)
+    built = get_command(app)
+    assert isinstance(built, ListedCommand)
+    built.arguments = [(str(param), param.about) for param in parameters if not param.flags]
+    return built
 
 
 def _default(one: Parameter) -> Any:
     if one.kind is bool:
         return False
-    return Place.empty if one.default is Place.empty else None
+    return SignatureParameter.empty if one.default is SignatureParameter.empty else None
 
 
 def _for_typer(one: Parameter) -> Any:
     if not one.flags:
-        # Hidden: Typer would name its type, and is told a wrong one.
-        shown = typer.Argument(metavar=str(one), hidden=True)
-        return Annotated[list[str] if one.takes_many else str, shown]
-    about, default = one.about, one.default
-    if default and default is not Place.empty and one.kind is not bool:
-        about += f" Default: {format_duration(default) if one.kind is Seconds else default}."
+        # Hide the argument, because Typer's help would show the placeholder string type.
+        argument = typer.Argument(metavar=str(one), hidden=True)
+        return Annotated[list[str] if one.takes_many else str, argument]
+    description, default = one.about, one.default
+    if default and default is not SignatureParameter.empty and one.kind is not bool:
+        description += f" Default: {format_duration(default) if one.kind is Seconds else default}."
     if one.kind is bool:
-        return Annotated[bool, typer.Option(*one.flags, help=about)]
-    return Annotated[list[str] | None, typer.Option(*one.flags, metavar=one.value, help=about)]
+        return Annotated[bool, typer.Option(*one.flags, help=description)]
+    return Annotated[
+        list[str] | None, typer.Option(*one.flags, metavar=one.value, help=description)
+    ]
 
 
 def written_help(path: str, command: ListedCommand) -> str:
-    """What `--help` prints; `path` is how the command is called."""
+    """Return the `--help` text for a command. `path` is its full name, such as `node add`."""
     context = typer.Context(command, info_name=f"kvctl {path}".strip(), terminal_width=HELP_WIDTH)
     return f"{command.get_help(context)}\n"
 
@@ -101,31 +110,31 @@ def written_help(path: str, command: ListedCommand) -> str:
 def read_options(
     command: str, words: list[str], options: Sequence[Parameter], given: Given, *, to_the_end: bool
 ) -> list[str]:
-    """`invocation.take_options`, for a line that has some."""
-    # Typer takes its time for each option, so it hears only of those that the line can mean.
+    """Parse options with Typer. This is the slow path of `context.extract_options`."""
+    # Typer is slow to set up each option, so declare only those that might be on the line.
     line = " ".join(words)
-    reader = typer_command(
-        one for one in options if any(flag.lstrip("-") in line for flag in one.flags)
+    parser = typer_command(
+        option for option in options if any(flag.lstrip("-") in line for flag in option.flags)
     )
-    context = typer.Context(reader, allow_interspersed_args=to_the_end)
+    context = typer.Context(parser, allow_interspersed_args=to_the_end)
     try:
-        found, others, _ = reader.make_parser(context).parse_args(list(words))
+        found, positional, _ = parser.make_parser(context).parse_args(list(words))
     except typer.TyperException as error:
         flag = str(getattr(error, "option_name", error))
         raise _usage_error(command, flag, options, words) from error
     for name, values in found.items():
         given.setdefault(name, []).extend(values if isinstance(values, list) else [""])
-    return others
+    return positional
 
 
 def _usage_error(
     command: str, name: str, options: Sequence[Parameter], words: Sequence[str]
 ) -> InvalidRequestError:
-    """What is wrong with the use of an option."""
-    called = {flag: one for one in options for flag in one.flags}
-    if name not in called:
-        hint = hint_for_option(command, name, called, words)
+    """Return the error for an option that Typer rejected."""
+    by_flag = {flag: option for option in options for flag in option.flags}
+    if name not in by_flag:
+        hint = hint_for_option(command, name, by_flag, words)
         return InvalidRequestError(f"unknown option {name}", hint=hint)
-    if called[name].kind is bool:
+    if by_flag[name].kind is bool:
         return InvalidRequestError(f"{name} does not take a value")
     return InvalidRequestError(f"{name} requires a value", hint=help_of(command))

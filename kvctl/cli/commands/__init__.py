@@ -1,10 +1,5 @@
-"""The commands, sorted by purpose. `kvctl.cli.registry` lists them by name.
+"""The command implementations. `kvctl.cli.registry` maps each command name to its module.
 
-* `data/`: put, get, del, scan, load, dump, conflicts, resolve.
-* `manage/`: clusters, nodes, members, settings, completion.
-* `observe/`: status, ring, gossip, hints, repair, logs, metrics, dashboard.
-* `experiment/`: faults, benchmarks, checks.
-
-`help` and `schema` live in `kvctl/manual`, `demo` and `run` in `kvctl/demos`, which know
-all commands.
+Each module defines one command, a command group, or a few commands with the same dependencies. The
+exceptions are `load_options`, `load_target` and `load_verify`, which are helpers for `load_dump`.
 """

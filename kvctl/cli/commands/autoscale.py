@@ -1,4 +1,4 @@
-"""Servers that come and go by themselves, as the load asks."""
+"""`kvctl autoscale`: control the autoscaler, which adds and removes nodes based on load."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ def on(
       kvctl autoscale on --dry-run          report decisions without acting on them
     """
     given = {"min": min, "max": max, "high": high, "low": low}
-    wanted = {name: value for name, value in given.items() if value is not None}
-    run.cluster().set_autoscale(enabled=True, dry_run=dry_run, **wanted)
+    changes = {name: value for name, value in given.items() if value is not None}
+    run.cluster().set_autoscale(enabled=True, dry_run=dry_run, **changes)
     if not run.out.is_silent:
         status(run)
 
@@ -73,7 +73,7 @@ def status(run: Invocation) -> None:
 
 
 def _sentences(state: AutoscaleDocument) -> Iterator[str]:
-    """What a person wants to know: whether it is on, what it does, and why it does not."""
+    """Yield the autoscaler's settings, its latest decision and anything that blocks scaling."""
     if not state.enabled:
         yield "autoscaling is off; run `kvctl autoscale on` to enable it"
         return

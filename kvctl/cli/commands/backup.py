@@ -1,4 +1,4 @@
-"""`backup` and `restore`: all records of a cluster in a directory, and back."""
+"""`kvctl backup` and `restore`: copy all records of a cluster to and from a directory."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kvctl.cli.render.load_summary import Outcome, exit_code
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import Table
 from kvctl.terminal.progress import Progress
-from kvctl.text.escaping import command as command_words
+from kvctl.text.escaping import command as shell_join
 from kvctl.text.plural import counted
 from kvctl.transfer.backup import (
     RECORDS,
@@ -54,9 +54,9 @@ def backup(
     with run.connect(at, r=r) as client, Progress("backup", wanted=not run.out.quiet) as progress:
         if r is None and at.level is None:
             r = r_for_all_writes(config.quorum)
-        made = write_backup(client, cluster.name, directory, r=r, on_key=progress.advance)
-    row = (str(directory), f"{made.keys:,}", f"{made.siblings:,}", f"{made.bytes:,}")
-    run.out.done(made, Table(("BACKUP", ">KEYS", ">WITH SIBLINGS", ">BYTES"), [row]))
+        document = write_backup(client, cluster.name, directory, r=r, on_key=progress.advance)
+    row = (str(directory), f"{document.keys:,}", f"{document.siblings:,}", f"{document.bytes:,}")
+    run.out.done(document, Table(("BACKUP", ">KEYS", ">WITH SIBLINGS", ">BYTES"), [row]))
 
 
 @command("restore", goes_on=True)
@@ -83,16 +83,16 @@ def restore(
       kvctl restore monday
       kvctl -c copy restore monday --replace
     """
-    load = command_words("kvctl", "load", str(directory))
-    way = f"specify a backup directory, or run `{load}` to import a file of records"
+    load = shell_join("kvctl", "load", str(directory))
+    hint = f"specify a backup directory, or run `{load}` to import a file of records"
     if directory.name in (RECORDS, SUMMARY):
-        whole = command_words("kvctl", "restore", str(directory.parent))
-        way = f"run `{whole}` to restore the backup that contains this file"
-    refuse_file(directory, way)
-    summary, outcome = read_summary(directory), Outcome(run)
+        restore_command = shell_join("kvctl", "restore", str(directory.parent))
+        hint = f"run `{restore_command}` to restore the backup that contains this file"
+    refuse_file(directory, hint)
+    summary, reporter = read_summary(directory), Outcome(run)
     with run.connect(at) as client, Progress("restore", wanted=not run.out.quiet) as progress:
-        restorer = Restorer(client, outcome.on_refusal)
-        with outcome.summed_up(restorer):
+        restorer = Restorer(client, reporter.on_refusal)
+        with reporter.summed_up(restorer):
             deleted = restorer.restore(directory, replace=replace, on_line=progress.advance)
     if code := exit_code(restorer):
         return code

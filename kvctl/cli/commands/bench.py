@@ -1,4 +1,4 @@
-"""`kvctl bench`: measure a cluster, verify every answer, and compare with a bare echo."""
+"""`kvctl bench`: measure a cluster's performance, verifying every response."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ KEYS_LEFT = "the benchmark keys are still in the store; run `kvctl bench --clean
 
 
 class Measured(Struct, frozen=True):
-    """What is measured, and how long."""
+    """Options that define the benchmark's workload and duration."""
 
     workload: Annotated[
         Literal["put", "get", "mixed"],
@@ -96,10 +96,10 @@ def bench(
 
 
 def _tell(run: Invocation, report: BenchReport) -> ExitCode:
-    """Print the figures, and then raise what has ended the run early."""
-    figures = report.to_json()
-    rows = [(name, _figure(value)) for name, value in figures.items() if value is not None]
-    run.out.result(figures, Table(("METRIC", ">VALUE"), rows))
+    """Print the metrics, then raise the error or interrupt that ended the run early, if any."""
+    metrics = report.to_json()
+    rows = [(name, _figure(value)) for name, value in metrics.items() if value is not None]
+    run.out.result(metrics, Table(("METRIC", ">VALUE"), rows))
     for sample in report.error_samples:
         run.out.warn(sample)
     if report.interrupted:

@@ -1,7 +1,7 @@
-"""`kvctl check`: put a store to the test, and say whether it kept its promises.
+"""`kvctl check`: test whether a store upholds its consistency guarantees.
 
-The exit code is the verdict: 0 valid, 1 invalid, 7 unknown. Ctrl-c ends the load, and the verdict
-still follows; a second ctrl-c ends the check.
+The exit code is the verdict: 0 for valid, 1 for invalid and 7 for unknown. The first Ctrl-C stops
+the workload and still produces a verdict. A second Ctrl-C aborts the check.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from msgspec import Struct
 from msgspec.structs import asdict
 
 from kvctl.check import History, Result, Verdict
-from kvctl.check import check as judge
+from kvctl.check import check as check_history
 from kvctl.check.guarantees import GUARANTEES
 from kvctl.check.verdict import result_labels, summary_lines, tolerated_note
 from kvctl.cli.context import Invocation, command
@@ -47,7 +47,7 @@ from kvctl.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError
 
 COUNT_EVERY_S = 2.0
-"""Counting violations takes some of the time that clients have."""
+"""The time between progress updates. Counting violations takes CPU time from the clients."""
 CODES = {
     Result.VALID: ExitCode.DONE,
     Result.INVALID: ExitCode.NO,
@@ -56,11 +56,11 @@ CODES = {
 STDIN = Path("-")
 DEFAULT_WORKLOAD = "register"
 DEFAULT_FAULTS = ("kill", "partition")
-"""For a cluster of its own; one that others may use is left whole unless faults are asked for."""
+"""Default faults for a temporary cluster. An existing store gets faults only on request."""
 
 
 class NewRun(Struct, frozen=True):
-    """What a new run is told. A recorded one has its own."""
+    """Options that apply only to a new run. A recorded run uses its saved settings."""
 
     faults: Annotated[
         Names,
@@ -165,12 +165,12 @@ def check(
 
 
 def _planned(run: Invocation, new: NewRun, workload: str | None, demand: tuple[str, ...]) -> Plan:
-    """Raises `InvalidRequestError` if the options contradict each other."""
+    """Build the plan for a new run. Raises `InvalidRequestError` if the options conflict."""
     cluster, target = run.options.cluster, new.target
     if cluster is not None and target:
         raise InvalidRequestError("-c and --target cannot be used together")
-    has_own = cluster is None and not target
-    if not has_own and (new.nodes, new.mode) != (USUAL_NODES, None):
+    is_temporary = cluster is None and not target
+    if not is_temporary and (new.nodes, new.mode) != (USUAL_NODES, None):
         raise InvalidRequestError("--nodes and --mode cannot be used with -c or --target")
     if cluster is not None and (new.r, new.w) != (None, None):
         raise InvalidRequestError(
@@ -179,25 +179,26 @@ def _planned(run: Invocation, new: NewRun, workload: str | None, demand: tuple[s
         )
     if not target and new.level is not None:
         raise InvalidRequestError("--level requires --target")
-    chosen = {
+    resolved = {
         "workload": workload or DEFAULT_WORKLOAD,
         "seed": SystemRandom().getrandbits(32) if new.seed is None else new.seed,
-        "faults": fault_kinds(new.faults or (DEFAULT_FAULTS if has_own else ())),
+        "faults": fault_kinds(new.faults or (DEFAULT_FAULTS if is_temporary else ())),
     }
-    return Plan(**asdict(new) | chosen, demand=demand)
+    return Plan(**asdict(new) | resolved, demand=demand)
 
 
 def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCode:
     run.out.note(str(plan))
     progress = Progress("check", total=plan.seconds, wanted=not run.out.quiet)
 
-    def on_moment(moment: Moment, count_violations: Callable[[], int]) -> None:
+    def on_progress(snapshot: Moment, count_violations: Callable[[], int]) -> None:
         if progress.is_due(COUNT_EVERY_S):
             progress.show(
-                f"{moment.phase}, {moment.left_s:.0f} s left | {moment.operations:,} operations | "
-                f"active faults: {', '.join(moment.faults) or 'none'}; hits: {moment.hits:,} | "
+                f"{snapshot.phase}, {snapshot.left_s:.0f} s left | "
+                f"{snapshot.operations:,} operations | "
+                f"active faults: {', '.join(snapshot.faults) or 'none'}; hits: {snapshot.hits:,} | "
                 f"violations: {count_violations()}",
-                plan.seconds - moment.left_s,
+                plan.seconds - snapshot.left_s,
             )
 
     with FirstInterrupt() as interrupt:
@@ -207,11 +208,11 @@ def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCod
                 plan,
                 cluster=run.options.cluster,
                 out=out,
-                on_moment=on_moment,
+                on_moment=on_progress,
                 is_load_over=interrupt.ends_load,
                 on_warning=run.out.warn,
             )
-        # The verdict first: neither a full disk nor an interrupt can take it away then.
+        # Print the verdict before saving, so that a full disk or an interrupt cannot lose it.
         code = tell_verdict(run, checked.verdict, plan.demand)
         if checked.directory is not None:
             checked.keep_history()
@@ -226,15 +227,15 @@ def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCod
 
 
 class FirstInterrupt:
-    """A context manager in which one interrupt is not raised, once the load has begun.
+    """A context manager that turns the first Ctrl-C into a request to stop the workload.
 
-    One that comes while there is nothing to judge yet is raised, and so is the second one.
+    `KeyboardInterrupt` is still raised for a second Ctrl-C, or if the workload has not started yet.
     """
 
     def __init__(self) -> None:
         self._has_begun = False
         self._came = False
-        # Whoever started this may have it ignore interrupts; then it goes on ignoring them.
+        # If the parent process set SIGINT to be ignored, keep ignoring it.
         self._is_heard = signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
     def __enter__(self) -> FirstInterrupt:
@@ -247,7 +248,7 @@ class FirstInterrupt:
             signal.signal(signal.SIGINT, signal.default_int_handler)
 
     def ends_load(self) -> bool:
-        """Whether it came. A run asks this again and again, from the beginning of its load on."""
+        """Return True after Ctrl-C. The first call marks the start of the workload."""
         self._has_begun = True
         return self._came
 
@@ -257,7 +258,7 @@ class FirstInterrupt:
         self._came = True
 
 
-# ------------------------------------------------------------------ what there is a history of
+# ------------------------------------------------------------------ recorded histories
 
 
 def _judge_recorded(
@@ -270,17 +271,17 @@ def _judge_recorded(
     *,
     edn: bool,
 ) -> ExitCode:
-    """Judge the history `of_run`, or one in a `file` that anybody recorded.
+    """Check the history of the saved run at `run_path`, or an imported history in `file`.
 
-    That of a run is judged by what the run was measured by, unless told otherwise, and the files
-    beside it are renewed. With a demand its verdict and its report stay as they are.
+    By default, a saved run is checked against its original workload and guarantees, and its verdict
+    and report files are rewritten. With `demand`, those files are left unchanged.
     """
-    kept: RunDirectory | None = None
-    promised: Sequence[str] = demand
+    directory: RunDirectory | None = None
+    required: Sequence[str] = demand
     if of_run is not None:
-        kept = RunDirectory(of_run)
-        plan, file = kept.plan(), kept.history_path
-        workload, promised = workload or plan.workload, demand or kept.promised()
+        directory = RunDirectory(of_run)
+        plan, file = directory.plan(), directory.history_path
+        workload, required = workload or plan.workload, demand or directory.promised()
         title, commands = str(plan), [f"kvctl check --replay {quote(str(of_run))}", plan.command]
     else:
         assert file is not None
@@ -292,16 +293,16 @@ def _judge_recorded(
         demanded = f" --demand {','.join(demand)}" if demand else ""
         commands = [f"kvctl check {workload} --import {quote(str(saved))}{demanded}"]
     history = _read_history(file)
-    verdict = judge(history, workload_named(workload).model, promised=promised or None)
+    verdict = check_history(history, workload_named(workload).model, promised=required or None)
     code = tell_verdict(run, verdict, demand)
     if out is not None:
-        kept = RunDirectory(out)
-        kept.make(None)
-        kept.keep_history(history)
-    if kept is not None and (out is not None or not demand):
-        keep_files(run, kept, history, verdict, title, commands)
-    if kept is not None and edn:
-        kept.keep_edn(history)
+        directory = RunDirectory(out)
+        directory.make(None)
+        directory.keep_history(history)
+    if directory is not None and (out is not None or not demand):
+        keep_files(run, directory, history, verdict, title, commands)
+    if directory is not None and edn:
+        directory.keep_edn(history)
     return code
 
 
@@ -316,16 +317,16 @@ def _read_history(file: Path) -> History:
 
 
 def tell_verdict(run: Invocation, verdict: Verdict, demand: Sequence[str]) -> ExitCode:
-    """Print it; returns the exit code that says the same."""
+    """Print the verdict and return the matching exit code."""
     document = verdict.to_json()
     is_table = run.out.format is OutputFormat.TABLE
     labels = result_labels(verdict)
     columns: Columns = {
         "GUARANTEE": itemgetter("name"),
-        "REQUIRED": lambda one: "yes" if one["promised"] else "no",
-        "RESULT": lambda one: labels[one["name"]] if is_table else one["result"],
-        ">CHECKED": lambda one: f"{one['looked_at']:,}",
-        ">VIOLATIONS": lambda one: f"{one['violations']:,}",
+        "REQUIRED": lambda row: "yes" if row["promised"] else "no",
+        "RESULT": lambda row: labels[row["name"]] if is_table else row["result"],
+        ">CHECKED": lambda row: f"{row['looked_at']:,}",
+        ">VIOLATIONS": lambda row: f"{row['violations']:,}",
     }
     run.out.result(document, Table.of(document["guarantees"], columns))
     if note := tolerated_note(verdict):
@@ -346,7 +347,7 @@ def keep_files(
     title: str,
     commands: Sequence[str],
 ) -> None:
-    """Write what belongs beside a history."""
+    """Save the verdict and, if its dependencies are installed, the HTML report."""
     if directory.keep_verdict(history, verdict, title=title, commands=commands):
         run.out.note(f"wrote the report to {directory.report_path}")
     else:

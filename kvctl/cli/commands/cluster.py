@@ -1,4 +1,4 @@
-"""Whole clusters: up, down, ls, doctor."""
+"""Commands that manage entire clusters: `up`, `down`, `ls` and `doctor`."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from kvctl_node.config.loader import load_config
 
 
 class Wish(Struct, frozen=True):
-    """What the cluster is to be like; what is left out stays as it is."""
+    """The cluster settings that `kvctl up` accepts. Omitted options keep their current values."""
 
     nodes: Annotated[int | None, "-n", "--nodes", "Number of nodes (default: 5).", NODE_COUNT] = (
         None
@@ -93,18 +93,19 @@ _OF_CENTERS = Parameter("replicas", Annotated[dict[str, int], "a=3,b=3", "", Bet
 
 
 def _options(wish: Wish) -> UpOptions:
-    """The same for a `Cluster`. Raises `InvalidRequestError`, and `ConfigError` for a bad file."""
-    has_centers = "=" in wish.replicas
+    """Convert command-line options to `UpOptions`.
+
+    Raises `InvalidRequestError` for an invalid value, or `ConfigError` for an invalid file.
+    """
+    has_dcs = "=" in wish.replicas
     return UpOptions(
         **asdict(wish)
         | {
-            "replicas": _REPLICAS.read([wish.replicas])
-            if wish.replicas and not has_centers
-            else None,
+            "replicas": _REPLICAS.read([wish.replicas]) if wish.replicas and not has_dcs else None,
             "config": load_config(wish.config) if wish.config else None,
             "ephemeral": wish.ephemeral or None,
         },
-        dc_replicas=_OF_CENTERS.read([wish.replicas]) if has_centers else {},
+        dc_replicas=_OF_CENTERS.read([wish.replicas]) if has_dcs else {},
     )
 
 
@@ -255,7 +256,7 @@ def doctor(
         run.out.told("no problems found")
     for name in cluster_names():
         faults = Cluster(name=name).network.remembered()
-        if faults:  # made on purpose, so nothing is wrong; but many a riddle is one of them
+        if faults:  # Injected faults are intentional, but often explain puzzling behavior.
             run.out.note(f"{name}: {shown_hint(in_force_note(faults), name)}")
     return ExitCode.DONE if all(finding.fixed for finding in findings) else ExitCode.NO
 

@@ -1,7 +1,7 @@
-"""Completion of commands, options, and the names of clusters and nodes in the shell.
+"""`kvctl completion`: shell completion for commands, options, clusters and nodes.
 
-The scripts ask `kvctl` itself, with the line so far in the environment. Those of earlier versions
-ask in the same way, so they need not be installed again.
+The completion scripts invoke `kvctl` with the partial command line in an environment variable.
+Scripts installed by earlier releases use the same protocol, so they do not need to be reinstalled.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _SCRIPTS = {
     "zsh": (_ZSH, ".zfunc/_kvctl", ".zshrc", "fpath+=~/.zfunc; autoload -Uz compinit; compinit"),
     "fish": (_FISH, ".config/fish/completions/kvctl.fish", "", ""),
 }
-"""Shell → its script, where that is installed, the file that loads it, and the line that does."""
+"""For each shell: its script, install path, startup file, and the line that loads the script."""
 
 
 @command("show")
@@ -78,16 +78,16 @@ def install(run: Invocation, shell: WhichShell = None) -> None:
       kvctl completion install
       kvctl completion install zsh
     """
-    chosen = _chosen(shell)
-    script, place, startup, line = _SCRIPTS[chosen]
+    shell_name = _chosen(shell)
+    script, relative_path, startup, line = _SCRIPTS[shell_name]
     try:
         home = Path.home()
     except RuntimeError as error:
         raise InvalidRequestError(
             "cannot install shell completion: the current user has no home directory",
-            hint=f"run `kvctl completion show {chosen}` to print the script instead",
+            hint=f"run `kvctl completion show {shell_name}` to print the script instead",
         ) from error
-    path = home / place
+    path = home / relative_path
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(script)
     if startup:
@@ -95,7 +95,7 @@ def install(run: Invocation, shell: WhichShell = None) -> None:
             file.seek(0)
             if line not in file.read():
                 file.write(f"\n{line}\n")
-    run.out.note(f"installed {chosen} completion in {path}; open a new shell to activate it")
+    run.out.note(f"installed {shell_name} completion in {path}; open a new shell to activate it")
 
 
 def _chosen(shell: str | None) -> str:
@@ -110,71 +110,77 @@ def _chosen(shell: str | None) -> str:
 
 @command("offer")
 def offer(run: Invocation) -> ExitCode:
-    """Answer the question of a completion script.
+    """Print completion candidates for the shell's completion script.
 
-    An error message would land in the middle of the line being typed, so a failure completes to
-    nothing. The command itself says what is wrong when it runs.
+    A failure produces no candidates, because an error message would appear in the middle of the
+    line being typed. The error is reported when you run the command.
     """
     shell = os.environ.get(COMPLETION_VARIABLE, "").removeprefix("complete_")
     try:
-        *words, begun = _typed()
-        found = {one: told for one, told in offered(words[1:], begun) if one.startswith(begun)}
+        *words, partial = _typed()
+        matches = {
+            word: description
+            for word, description in offered(words[1:], partial)
+            if word.startswith(partial)
+        }
     except Exception:  # noqa: BLE001 - the command itself reports it when it runs
         return ExitCode.NO
     if shell == "zsh":
-        pairs = ([f'"{text.translate(_IN_ZSH)}"' for text in pair] for pair in found.items())
-        told = "\n".join(map(":".join, pairs))
-        run.out.line(f"_arguments '*: :(({told}))'" if found else "_files")
+        pairs = ([f'"{text.translate(_IN_ZSH)}"' for text in pair] for pair in matches.items())
+        description = "\n".join(map(":".join, pairs))
+        run.out.line(f"_arguments '*: :(({description}))'" if matches else "_files")
     elif os.environ.get("_TYPER_COMPLETE_FISH_ACTION") != "is-args":
-        about = "\t{}" if shell == "fish" else ""
-        run.out.content("".join(f"{one}{about.format(found[one])}\n" for one in found).encode())
-    return ExitCode.NO if shell == "fish" and not found else ExitCode.DONE
+        suffix = "\t{}" if shell == "fish" else ""
+        run.out.content(
+            "".join(f"{word}{suffix.format(matches[word])}\n" for word in matches).encode()
+        )
+    return ExitCode.NO if shell == "fish" and not matches else ExitCode.DONE
 
 
 def _typed() -> list[str]:
-    """The words up to the cursor; the last one is begun, and may be empty."""
+    """Return the words before the cursor. The last word is incomplete and may be empty."""
     line = os.environ.get("KVCTL_TYPED", os.environ.get("_TYPER_COMPLETE_ARGS"))
-    if line is None:  # the script for bash of an earlier version
+    if line is None:  # The bash script of an earlier release sets only COMP_WORDS.
         words = os.environ["COMP_WORDS"].split()[: int(os.environ["COMP_CWORD"]) + 1]
         return words if len(words) > int(os.environ["COMP_CWORD"]) else [*words, ""]
     return [*line.split(), ""] if line[-1:].isspace() else line.split()
 
 
 def offered(words: list[str], begun: str) -> Iterable[tuple[str, str]]:
-    """What may stand after these words, and what it means."""
+    """Return (candidate, description) pairs for the word that follows `words`."""
     given: Given = {}
-    waiting = words[-1:] if words and words[-1].startswith("-") else []
+    pending_option = words[-1:] if words and words[-1].startswith("-") else []
     try:
         found, rest = find(words, given)
         rest = found.take(rest, given) if isinstance(found, Command) else rest
-        waiting = []
-    except InvalidRequestError:  # the last option needs a value
+        pending_option = []
+    except InvalidRequestError:  # The last option is still missing its value.
         found, rest = find(words[:-1], given)
     parameters = found.parameters if isinstance(found, Command) else fields_of(GlobalOptions)
     cluster = given.get("cluster", [None])[-1]
-    option, is_set, _ = begun.partition("=")
-    for one in parameters:
-        if waiting and waiting[0] in one.flags:
-            return _values(one, cluster, begun)
-        if is_set and option in one.flags:
-            return ((f"{option}={each}", "") for each, _ in _values(one, cluster, ""))
+    option, has_value, _ = begun.partition("=")
+    for param in parameters:
+        if pending_option and pending_option[0] in param.flags:
+            return _values(param, cluster, begun)
+        if has_value and option in param.flags:
+            return ((f"{option}={value}", "") for value, _ in _values(param, cluster, ""))
     if begun.startswith("-"):
-        return ((flag, one.about) for one in parameters for flag in one.flags)
+        return ((flag, param.about) for param in parameters for flag in param.flags)
     if found == "":
         return ((name, entry.summary) for name, entry in COMMANDS.items())
     name = found if isinstance(found, str) else found.path.partition(" ")[0]
-    if COMMANDS[name].is_group and name in (found, words[-1]):  # none of its commands is named
-        inner = commands_in(COMMANDS[name].module)
-        return ((name, one.summary) for name, one in inner.items())
-    arguments = [one for one in parameters if not one.flags]
-    place = min(len(rest), len(arguments) - 1)
-    if place < 0 or (place < len(rest) and not arguments[place].takes_many):
+    if COMMANDS[name].is_group and name in (found, words[-1]):  # No subcommand yet.
+        subcommands = commands_in(COMMANDS[name].module)
+        return ((name, param.summary) for name, param in subcommands.items())
+    arguments = [param for param in parameters if not param.flags]
+    index = min(len(rest), len(arguments) - 1)
+    if index < 0 or (index < len(rest) and not arguments[index].takes_many):
         return ()
-    return _values(arguments[place], cluster, begun)
+    return _values(arguments[index], cluster, begun)
 
 
 def _values(one: Parameter, cluster: str | None, begun: str) -> Iterable[tuple[str, str]]:
-    """The words that fit; after a comma, the next one of the list."""
-    before = begun[: begun.rfind(",") + 1]
-    known = one.known(cluster) if one.known else one.choices
-    return ((f"{before}{word}", "") for word in known)
+    """Return a parameter's completions. In a comma-separated list, complete the last item."""
+    prefix = begun[: begun.rfind(",") + 1]
+    candidates = one.known(cluster) if one.known else one.choices
+    return ((f"{prefix}{word}", "") for word in candidates)

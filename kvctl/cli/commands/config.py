@@ -1,6 +1,7 @@
-"""Settings: check a file, show what a cluster uses, change it live, explain what it means.
+"""`kvctl config`: validate, show, change and explain cluster settings.
 
-R, W and mode change live, everything else from each node's next start on.
+R, W, the quorum mode and autoscaling settings change immediately. All other settings take effect
+when each node next starts.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError, StoreError
 
 _FEW = 8
-"""As many settings are named in a hint."""
+"""The maximum number of setting names to list in a hint."""
 _HEAD = """\
 # Cluster settings. Unchanged and deleted lines keep their current values.
 # quorum.* and autoscale.* take effect immediately; other settings when each node restarts.
@@ -47,11 +48,11 @@ _HEAD = """\
 
 
 class EditorError(KvctlError):
-    """The editor cannot be run, or ended with an error."""
+    """The editor could not be run, exited with an error, or saved an unreadable file."""
 
 
 class CheckFailedError(KvctlError):
-    """What was checked is not in order."""
+    """The configuration file failed validation."""
 
     exit_code = ExitCode.NO
 
@@ -74,10 +75,10 @@ def check(
     except ConfigError as error:
         raise CheckFailedError(error.message, hint=error.hint) from error
     quorum = config.quorum
-    shown = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}"
+    summary = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}"
     run.out.result(
         ConfigCheckDocument(printable(str(file)), True, [*config.names], quorum),
-        Table(("FILE", ">NODES", "QUORUM"), [(str(file), str(len(config.nodes)), shown)]),
+        Table(("FILE", ">NODES", "QUORUM"), [(str(file), str(len(config.nodes)), summary)]),
     )
 
 
@@ -115,8 +116,8 @@ def get(
       kvctl config get timing.gossip_interval_ms n1.capacity
     """
     values = setting_values(run.open_cluster()[1])
-    chosen = [_full_name(name, values) for name in names]
-    for name in chosen:
+    full_names = [_full_name(name, values) for name in names]
+    for name in full_names:
         run.out.item(SettingDocument(name, values[name]), str(values[name]))
 
 
@@ -128,10 +129,10 @@ def _full_name(name: str, values: dict[str, Any]) -> str:
 
 
 def _no_setting(wrong: str, known: Sequence[str]) -> InvalidRequestError:
-    """What to write, or to do, in place of a setting that there is not."""
-    few = f"valid settings: {', '.join(known)}"
-    others = few if len(known) <= _FEW else "run `kvctl config show` to list the settings"
-    hint = habit(f"{wrong}=") or did_you_mean(wrong, known) or others
+    """Return the error for an unknown setting, with a hint that suggests an alternative."""
+    listing = f"valid settings: {', '.join(known)}"
+    default_hint = listing if len(known) <= _FEW else "run `kvctl config show` to list the settings"
+    hint = habit(f"{wrong}=") or did_you_mean(wrong, known) or default_hint
     return InvalidRequestError(f"unknown setting {wrong!r}", hint=hint)
 
 
@@ -176,8 +177,8 @@ def edit(run: Invocation) -> ExitCode:
     lines = "".join(f"{name} = {values[name]}\n" for name in CHANGEABLE.values())
     path.write_text(_HEAD + lines, encoding="utf-8")
     try:
-        wanted = parse_settings(_edited(path), CHANGEABLE)
-        changed = {name: value for name, value in wanted.items() if str(values[name]) != value}
+        edited = parse_settings(_edited(path), CHANGEABLE)
+        changed = {name: value for name, value in edited.items() if str(values[name]) != value}
         code = _apply(run, changed) if changed else ExitCode.DONE
     except StoreError as error:
         saved = f"your edits are saved in {path}"
@@ -190,9 +191,9 @@ def edit(run: Invocation) -> ExitCode:
 
 
 def _edited(path: Path) -> list[str]:
-    """The lines that a person leaves, without comments, in whatever way the editor saves text.
+    """Open the file in the user's editor, and return its lines without comments or blanks.
 
-    Raises `EditorError`.
+    Handles the encodings and line endings that editors commonly write. Raises `EditorError`.
     """
     editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
     try:
@@ -216,12 +217,14 @@ def _edited(path: Path) -> list[str]:
 
 
 def _apply(run: Invocation, wanted: Mapping[str, str]) -> ExitCode:
-    """Change what is given and print what is in force; exits with 1 if a node did not confirm."""
+    """Apply the settings and print the result. Return exit code 1 if a node did not confirm."""
     before = run.open_cluster()[1]
     change = run.cluster().change_settings(wanted)
-    quorum, later = change.quorum, change.at_start or {}
-    needs_start = {name for name in later if not name.startswith("autoscale.")}  # no node reads it
-    for name, value in later.items():
+    quorum, deferred = change.quorum, change.at_start or {}
+    needs_start = {
+        name for name in deferred if not name.startswith("autoscale.")
+    }  # unused by nodes
+    for name, value in deferred.items():
         when = " (takes effect when each node restarts)" if name in needs_start else ""
         run.out.note(f"{name} changed from {setting_values(before)[name]} to {value}{when}")
     if needs_start:
@@ -284,11 +287,13 @@ def explain(
         )
         run.out.sentence(overlap(quorum.n, quorum.r, quorum.w, quorum.mode))
         run.out.line("Guarantees (+ provided, - not provided):")
-    for one in explanation.guarantees:
+    for guarantee in explanation.guarantees:
         if is_plain:
-            run.out.line(f"{one.name}\t{'yes' if one.holds else 'no'}\t{one.text}")
+            run.out.line(
+                f"{guarantee.name}\t{'yes' if guarantee.holds else 'no'}\t{guarantee.text}"
+            )
         else:
-            run.out.sentence(f"  {'+' if one.holds else '-'} {one.text}")
+            run.out.sentence(f"  {'+' if guarantee.holds else '-'} {guarantee.text}")
     for level in levels:
         run.out.line(f"--level {level.level}{' (the default)' if level.is_default else ''}")
         for text in (level.waits_for, level.sees, level.dark):
@@ -296,7 +301,10 @@ def explain(
 
 
 def _supposed(run: Invocation, wanted: Mapping[str, str]) -> ClusterConfig:
-    """What is not said is as in the cluster, or as in a new one of `n` replicas."""
+    """Apply `settings` to a copy of the cluster's configuration.
+
+    Start from the defaults instead if `settings` sets N or no cluster exists.
+    """
     config = ClusterConfig(())
     if "quorum.n" in wanted:
         n = with_setting(config, "quorum.n", wanted["quorum.n"]).quorum.n
@@ -315,11 +323,14 @@ def _supposed(run: Invocation, wanted: Mapping[str, str]) -> ClusterConfig:
 
 
 def parse_settings(settings: Sequence[str], known: Mapping[str, str]) -> dict[str, str]:
-    """`r=1 w=3` by the settings' full names, which will do, too. Raises `InvalidRequestError`."""
-    wanted: dict[str, str] = {}
+    """Parse `NAME=VALUE` arguments into a dictionary keyed by full setting name.
+
+    `known` maps short names to full names, and both are accepted. Raises `InvalidRequestError`.
+    """
+    parsed: dict[str, str] = {}
     for setting in settings:
         name, _, value = setting.partition("=")
-        name, value = name.strip().lower(), value.strip()  # the field writes N, R and W
+        name, value = name.strip().lower(), value.strip()  # N, R and W are often capitalized.
         full = known.get(name, name)
         if full not in known.values():
             raise _no_setting(name, list(known))
@@ -327,6 +338,6 @@ def parse_settings(settings: Sequence[str], known: Mapping[str, str]) -> dict[st
             raise InvalidRequestError(
                 f"missing value for setting {name!r}", hint=f"use the form {name}=VALUE"
             )
-        if wanted.setdefault(full, value) != value:
+        if parsed.setdefault(full, value) != value:
             raise InvalidRequestError(f"conflicting values for setting {name!r}")
-    return wanted
+    return parsed

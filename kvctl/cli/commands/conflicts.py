@@ -1,8 +1,8 @@
-"""Siblings: listing the keys that have them, and settling one key.
+"""`kvctl conflicts` and `resolve`: list keys with siblings and resolve them.
 
-The store keeps concurrent versions and never chooses between them. `resolve` lets a person or a
-program choose. It writes with the context of its own read, so a version written in between is not
-superseded and survives as a sibling.
+The store keeps concurrent versions and never picks a winner, so `resolve` lets a user or program
+choose. It writes with the causal context of its own read, so any version written in the meantime
+survives as a sibling.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ TABLE_ROWS_MAX = 1000
 
 
 class MergeFailedError(KvctlError):
-    """The command given to `--merge` made no value; nothing was written."""
+    """The `--merge` command failed to produce a value, so nothing was written."""
 
     exit_code = ExitCode.NO
 
@@ -69,7 +69,7 @@ def conflicts(
       kvctl conflicts --partial    list what is reachable during an outage
       kvctl conflicts cart: -o jsonl | jq -r .key
     """
-    found: dict[str, list[str]] = {}
+    dots_by_key: dict[str, list[str]] = {}
     count = 0
     with (
         run.connect(at) as client,
@@ -80,21 +80,23 @@ def conflicts(
             siblings = result.siblings
             count += 1
             if count <= EXPLAINED_MAX:
-                found[result.text] = [format_dot(one.dot) for one in siblings]
+                dots_by_key[result.text] = [format_dot(sibling.dot) for sibling in siblings]
             listing.add(result)
     run.out.end_items()
     run.out.note_shortened()
     if explain:
-        run.out.explain(explain_siblings(found, count - len(found)))
-    elif found:
-        run.out.told(f"{dot_in_words(next(iter(found.values()))[0])}; add --explain for details")
+        run.out.explain(explain_siblings(dots_by_key, count - len(dots_by_key)))
+    elif dots_by_key:
+        run.out.told(
+            f"{dot_in_words(next(iter(dots_by_key.values()))[0])}; add --explain for details"
+        )
     else:
         matching = f" with prefix '{prefix.decode(errors='replace')}'" if prefix else ""
         run.out.told(f"no {'reachable ' if gaps else ''}keys{matching} have siblings")
 
 
 class _ConflictListing:
-    """Print keys and their siblings: as a table on a terminal, otherwise one line per key."""
+    """A listing of keys and siblings: a table on a terminal, otherwise one line per key."""
 
     def __init__(self, out: Output) -> None:
         self._out = out
@@ -146,35 +148,38 @@ def resolve(
     """
     refuse_together(pick=pick, value=value, merge=merge)
     with run.connect(at) as client:
-        found = client.get(key, via=via)
-        if not found.found:
-            raise KeyNotFoundError(f"key '{found.text}' not found")
-        if len(found.siblings) == 1:
+        current = client.get(key, via=via)
+        if not current.found:
+            raise KeyNotFoundError(f"key '{current.text}' not found")
+        if len(current.siblings) == 1:
             if run.out.is_json:
-                run.out.json_line(found.to_json())
-            run.out.note(f"key '{found.text}' has only one version; nothing to resolve")
+                run.out.json_line(current.to_json())
+            run.out.note(f"key '{current.text}' has only one version; nothing to resolve")
             return ExitCode.DONE
         if pick is not None:
-            value = _picked(found, pick)
+            value = _picked(current, pick)
         elif merge is not None:
-            value = merged(found.text, (one.to_json() for one in found.siblings), merge)
+            value = merged(current.text, (sibling.to_json() for sibling in current.siblings), merge)
         elif value is None:
-            show_siblings(run, found)
-            run.out.note(f"hint: {conflict_hint(found)}")
+            show_siblings(run, current)
+            run.out.note(f"hint: {conflict_hint(current)}")
             return ExitCode.CONFLICT
-        for version in found.siblings:
+        for version in current.siblings:
             replaced = run.out.brief(version.value, terminal=sys.stderr.isatty())
             run.out.note(f"replacing {format_dot(version.dot)}={replaced}")
         if value is None:
-            result = client.delete(found.key, context=found.context, via=via)
+            result = client.delete(current.key, context=current.context, via=via)
         else:
-            result = client.put(found.key, value, context=found.context, via=via)
+            result = client.put(current.key, value, context=current.context, via=via)
     show_put(run, result, "deleted" if value is None else "resolved")
     return ExitCode.DONE
 
 
 def _picked(found: GetResult, pick: str) -> bytes | None:
-    """The value of this version; None if it deletes the key. Raises `InvalidRequestError`."""
+    """Return the value of the version named `pick`, or None if it is a tombstone.
+
+    Raises `InvalidRequestError` if the key has no such version.
+    """
     versions = {format_dot(version.dot): version.value for version in found.siblings}
     if pick not in versions:
         known = ", ".join(versions)
@@ -186,17 +191,22 @@ def _picked(found: GetResult, pick: str) -> bytes | None:
 
 
 def merged(key: str, versions: Iterable[Mapping[str, object]], command_line: str) -> bytes:
-    """What the person's own shell command makes of the versions, which it reads as JSON Lines."""
+    """Pipe the versions as JSON Lines to the user's shell command, and return its output."""
     lines = b"".join(msgspec.json.encode({"key": key, **version}) + b"\n" for version in versions)
-    merged = subprocess.run(command_line, shell=True, input=lines, capture_output=True, check=False)
-    if merged.stderr:
-        print_error_lines(merged.stderr.decode("utf-8", "surrogateescape"))
-    # `mistyped | cat` ends with 0. An empty value without a complaint may be meant.
-    if merged.returncode or (merged.stderr and not merged.stdout):
-        what = f"exited with code {merged.returncode}" if merged.returncode else "printed no value"
+    process = subprocess.run(
+        command_line, shell=True, input=lines, capture_output=True, check=False
+    )
+    if process.stderr:
+        print_error_lines(process.stderr.decode("utf-8", "surrogateescape"))
+    # A pipeline such as `mistyped | cat` exits with code 0, so empty output with an error message
+    # counts as a failure. Empty output alone may be intentional.
+    if process.returncode or (process.stderr and not process.stdout):
+        problem = (
+            f"exited with code {process.returncode}" if process.returncode else "printed no value"
+        )
         raise MergeFailedError(
-            f"the merge command {what}; nothing was written",
+            f"the merge command {problem}; nothing was written",
             hint="use a command that reads one JSON object per version from stdin and prints the "
             "merged value",
         )
-    return merged.stdout
+    return process.stdout

@@ -1,7 +1,7 @@
-"""The dashboard: watch the whole cluster in the terminal, and break it with a keypress.
+"""`kvctl dashboard`: launch the terminal UI that monitors a cluster and injects faults.
 
-It attaches to a running cluster and owns nothing: closing or killing it leaves the cluster as it
-was. What touches the cluster is loaded after the first picture.
+The dashboard attaches to a running cluster without owning it, so closing or killing the dashboard
+does not affect the cluster. Cluster management code is imported only after the first frame.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ LOCK_WAIT_S = 10.0
 
 
 class Look(Struct, frozen=True):
-    """What is shown, and where."""
+    """Options that select the dashboard's data source and display."""
 
     read_only: Annotated[bool, "Disable all actions that change the cluster."] = False
     record: Annotated[Path | None, "Record the session to a new file."] = None
@@ -77,7 +77,7 @@ def dashboard(run: Invocation, *, look: Look) -> ExitCode:
     if not look.web and (look.port is not None or look.writable):
         raise InvalidRequestError("--port and --writable require --web")
     if run.options.no_color:
-        os.environ["NO_COLOR"] = "1"  # the one way Textual can be told
+        os.environ["NO_COLOR"] = "1"  # Textual has no other way to disable color.
     if look.cast is None and not look.web:
         check_terminal()
         return _show(run, look)
@@ -97,8 +97,8 @@ def dashboard(run: Invocation, *, look: Look) -> ExitCode:
 
 
 def _show(run: Invocation, look: Look) -> ExitCode:
-    """Run the application on this terminal."""
-    # Hardly anything is garbage before the first picture; the application switches it on again.
+    """Run the dashboard in the current terminal."""
+    # Startup creates little garbage. The app re-enables GC after the first frame.
     gc.disable()
     if look.replay is not None:
         feed = ReplayFeed(read_recording(look.replay), clock=wall_clock_ms)
@@ -122,20 +122,20 @@ def _show(run: Invocation, look: Look) -> ExitCode:
 
 
 def _cast(run: Invocation, command: str, replay: Path, out: Path) -> None:
-    """Play the recording on a terminal that nobody sees, and write down what it shows."""
+    """Replay a recording on a pseudo-terminal and save its output as an asciicast."""
     recording = read_recording(replay)
     seconds = (recording.ended_ms - recording.began_ms) / 1000
     run.out.note(f"exporting the recording in real time; this takes {seconds:.0f}s")
     with out.open("x", encoding="utf-8") as file:
-        pieces = write_cast(file, shlex.split(command), seconds=seconds, title=replay.stem)
-    run.out.note(f"wrote {counted(pieces, 'frame')} to {out}; view the file with `asciinema play`")
+        frames = write_cast(file, shlex.split(command), seconds=seconds, title=replay.stem)
+    run.out.note(f"wrote {counted(frames, 'frame')} to {out}; view the file with `asciinema play`")
 
 
 def watching_app(name: str, **options: Any) -> KvctlApp:
-    """An application that watches a cluster of this machine; `options` are those of `KvctlApp`."""
+    """Return a dashboard app that monitors a local cluster. `options` is passed to `KvctlApp`."""
 
     def open_cluster() -> Cluster:
-        """Loaded when there is something to do or to look up: not before the first picture."""
+        """Open the cluster on first use, which keeps its imports from delaying the first frame."""
         return kvctl.Cluster(name=name, caller=Caller("kvctl dashboard", LOCK_WAIT_S))
 
     return KvctlApp(
@@ -149,13 +149,16 @@ def watching_app(name: str, **options: Any) -> KvctlApp:
 
 
 def _process(cluster: str, node: str) -> ProcessSeen:
-    """What the operating system says of a node."""
+    """Return the state of a node's process as reported by the operating system."""
     return _lookup_of(cluster)(node)
 
 
 @cache
 def _lookup_of(cluster: str) -> ProcessLookup:
-    """Loaded when a node is silent, or a while after the first picture."""
-    from kvctl.analysis.feeds.process_lookup import ProcessLookup  # noqa: PLC0415 - late
+    """Return the cluster's process lookup.
+
+    It is first needed when a node stops responding, or shortly after the first frame.
+    """
+    from kvctl.analysis.feeds.process_lookup import ProcessLookup  # noqa: PLC0415 - fast startup
 
     return ProcessLookup(cluster)

@@ -1,7 +1,7 @@
-"""Guided failure demos: `kvctl demo` plays one that is shipped, `kvctl run` a file of your own.
+"""`kvctl demo` and `run`: run a built-in or user-written failure scenario.
 
-Both play scenario files (`kvctl.demos`), on a cluster of their own unless `-c` names one, and
-end with a verdict as their exit code: 0 holds, 1 no, 7 undecided.
+Both commands run scenario files (see `kvctl.demos`) on a temporary cluster, unless `-c` selects an
+existing one. The exit code is the verdict: 0 for pass, 1 for fail and 7 for inconclusive.
 """
 
 from __future__ import annotations
@@ -115,17 +115,19 @@ def run_file(
 
 def _list(run: Invocation) -> None:
     scenarios = [shipped_scenario(name) for name in scenario_names()]
-    items = [{"name": one.name, "summary": one.summary} for one in scenarios]
+    items = [{"name": scenario.name, "summary": scenario.summary} for scenario in scenarios]
     run.out.result(
         {"demos": items},
-        Table(("NAME", "DESCRIPTION"), [(one.name, one.summary) for one in scenarios]),
+        Table(
+            ("NAME", "DESCRIPTION"), [(scenario.name, scenario.summary) for scenario in scenarios]
+        ),
         items,
     )
     run.out.told(f"hint: run `kvctl demo {scenarios[0].name} --step` to start the first demo")
 
 
 def _play_course(run: Invocation, *, by_step: bool, timing: Timing) -> ExitCode:
-    """All demos; ends with the worst of their exit codes."""
+    """Run all demos in teaching order, and return the worst exit code."""
     codes: list[ExitCode] = []
     for number, name in enumerate(COURSE, 1):
         if not run.out.is_json:
@@ -163,7 +165,7 @@ def _play(
                 on_dashboard=on_dashboard,
             )
         )
-    except ReaderGoneError:  # the play ended before its verdict
+    except ReaderGoneError:  # Stdout was closed before the demo reached a verdict.
         return ExitCode.UNDECIDED
     if run.out.is_json:
         document = msgspec.to_builtins(result)

@@ -1,4 +1,4 @@
-"""Running other programs with the cluster at hand."""
+"""`kvctl exec`: run another program with the cluster's environment variables set."""
 
 from __future__ import annotations
 
@@ -32,7 +32,8 @@ def execute(
     environment = {**os.environ, **environment_of(directory)}
     sys.stdout.flush()
     try:
-        # Python ignores these, and the command would inherit that. A handler is not inherited.
+        # Python ignores these signals, and the program would inherit that. Installing a handler
+        # makes exec reset them to their defaults.
         for number in (signal.SIGPIPE, signal.SIGXFSZ):
             signal.signal(number, lambda *_: None)
         os.execvpe(words[0], words, environment)

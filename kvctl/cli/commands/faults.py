@@ -1,7 +1,7 @@
-"""Breaking the network between nodes, and healing it: partition, isolate, link, faults, heal.
+"""Network fault commands: `partition`, `isolate`, `link`, `faults` and `heal`.
 
-A fault acts on messages between nodes. Clients always reach every node. Each node applies the
-faults of its own links, keeps them over a restart, and lifts them when `--for` is over.
+Faults affect only messages between nodes; clients can always reach every node. Each node applies
+the faults on its own links, persists them across restarts, and removes them when `--for` expires.
 """
 
 from __future__ import annotations
@@ -39,7 +39,6 @@ COLUMNS: Columns = {
     ">HITS": "hits",
     "ENDS": end_of,
 }
-"""Of a fault."""
 
 
 @command("partition", goes_on=True)
@@ -64,8 +63,8 @@ def partition(
       kvctl partition @a @b                   separate two data centers
     """
     config = run.open_cluster()[1]
-    centers = nodes_by_center(config)
-    sides = [nodes_meant(centers, split_list(group)) for group in groups]
+    nodes_by_dc = nodes_by_center(config)
+    sides = [nodes_meant(nodes_by_dc, split_list(group)) for group in groups]
     links, bridges = partition_links(config.names, sides)
     if dry_run:
         foresee(run, links)
@@ -100,14 +99,16 @@ def isolate(
         inward = outward = True
     if dry_run:
         config = run.open_cluster()[1]
-        centers = nodes_by_center(config)
-        foresee(run, isolate_links(config.names, nodes, centers, inward=inward, outward=outward))
+        nodes_by_dc = nodes_by_center(config)
+        foresee(
+            run, isolate_links(config.names, nodes, nodes_by_dc, inward=inward, outward=outward)
+        )
         return
     _show_injected(run, run.cluster().isolate(*nodes, inward=inward, outward=outward, for_s=for_))
 
 
 class Effect(Struct, frozen=True):
-    """What happens to messages on a link."""
+    """Options that define how a link fault affects messages."""
 
     delay_ms: Annotated[Milliseconds, "--delay", "Latency to add to each message."] = NO_TIME
     jitter_ms: Annotated[Milliseconds, "--jitter", "Random variation in the delay."] = NO_TIME
@@ -146,7 +147,7 @@ def link(
     """
     is_partial = any((effect.delay_ms, effect.jitter_ms, effect.loss, effect.duplicate))
     if (effect.messages or effect.first) and not is_partial:
-        # Some messages are lost; a cut would let nothing through.
+        # Use 100% loss for the selected messages, because a cut would drop all messages.
         effect = msgspec.structs.replace(effect, drop=False, loss=1.0)
     elif not (is_partial or effect.drop):
         raise InvalidRequestError(
@@ -160,7 +161,7 @@ def _show_injected(run: Invocation, injected: Injected) -> None:
     document = InjectedDocument(
         **msgspec.structs.asdict(fault), told=injected.told, later=injected.later
     )
-    columns = {title: one for title, one in COLUMNS.items() if title != ">HITS"}
+    columns = {title: column for title, column in COLUMNS.items() if title != ">HITS"}
     if not run.out.is_terminal:
         columns = {"ID": "id"}
     run.out.done(document, Table.of([fault], columns))
@@ -213,20 +214,23 @@ def heal(run: Invocation, fault: Annotated[str, "ID", "Fault ID (default: all)."
         )
 
 
-# ------------------------------------------------------------------ what a cut would do
-# By the arithmetic of the dashboard's dialog, with the nodes that serve and the links that are cut.
+# ------------------------------------------------------------------ dry run
 
 
 def foresee(run: Invocation, links: Iterable[Link]) -> None:
-    """Print what each side could still do if these links were cut; cuts nothing."""
+    """Print each side's availability if `links` were cut, without cutting them.
+
+    This uses the same calculation as the dashboard's dialog, taking into account the nodes that are
+    up and the links that are already cut.
+    """
     config, cluster = run.open_cluster()[1], run.cluster()
     status = cluster.status(timeout_s=run.request_timeout_s)
     cut = {link for fault in cluster.faults() if fault.cuts for link in fault.links}
     serving = [node.id for node in status.nodes if node.state == "up"]
     with run.connect() as client:
         ring = client.describe().ring
-    centers = {spec.name: spec.dc for spec in config.nodes}
-    quorum = quorum_within(status.quorum, centers, config.level)
+    dc_by_node = {spec.name: spec.dc for spec in config.nodes}
+    quorum = quorum_within(status.quorum, dc_by_node, config.level)
     outlook = cluster_outlook(ring, quorum, reach_of(serving, frozenset(cut | {*links})))
     rows = [(describe_side(side),) for side in outlook.sides]
     title = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}; dry run, no links were cut"
@@ -236,7 +240,7 @@ def foresee(run: Invocation, links: Iterable[Link]) -> None:
 
 
 def _meaning(outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[str]:
-    """What a user of a side would notice of it."""
+    """Explain what clients on each side of the network partition would observe."""
     if any(side.writes_degraded for side in outlook.sides):
         yield "Writes for unreachable replicas are delivered later by hinted handoff."
         if quorum.mode != "strict":

@@ -1,4 +1,4 @@
-"""Doors for the clients of other stores."""
+"""`kvctl gateway`: start, stop and inspect the gateway for Redis clients."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def status(run: Invocation) -> ExitCode:
 def _show(run: Invocation, show: Callable[[Document, Table], None]) -> ExitCode:
     document = run.cluster().gateway()
     state = "serving" if document.running else "not running"
-    asks = "a password" if document.password else "nothing" if document.port else "-"
-    row = ("redis", state, str(document.port or "-"), asks)
+    login = "a password" if document.password else "nothing" if document.port else "-"
+    row = ("redis", state, str(document.port or "-"), login)
     show(document, Table(("GATEWAY", "STATE", ">PORT", "LOGIN REQUIRES"), [row]))
     return ExitCode.DONE if document.running else ExitCode.NO

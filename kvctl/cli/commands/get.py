@@ -1,8 +1,8 @@
-"""`kvctl get`: the values of single keys.
+"""`kvctl get`: read the values of individual keys.
 
-A value is bytes, and written unchanged. Where several keys share the stream each takes one line,
-`key<TAB>value`, with the few bytes that would break a line escaped. Siblings are never chosen from:
-a read that meets them ends with exit code 6.
+A single value is written as raw bytes. With several keys, each gets a `key<TAB>value` line in which
+bytes that would break the line are escaped. The command never picks among siblings; it exits with
+code 6 instead.
 """
 
 from __future__ import annotations
@@ -76,19 +76,19 @@ def _show_get(run: Invocation, result: GetResult, *, alone: bool) -> ExitCode:
         run.out.json_line(result.to_json())
     elif result.explanation is not None:
         config = run.open_cluster()[1]
-        # Without that of writes where each data center has its own.
+        # Omit the write quorum if it is defined per data center.
         run.out.explain(explain_read(result, None if config.replicas else config.quorum))
     if not result.found:
         hint = hint_for_pattern(result.text)
-        if not hint and is_table:  # somebody expected the key; a script asks whether it is there
-            way = kvctl_command("why", result.text)
-            hint = f"run `{way}` to see whether the key was ever written or deleted"
+        if not hint and is_table:  # Skip the hint for scripts, which often just probe for a key.
+            why_command = kvctl_command("why", result.text)
+            hint = f"run `{why_command}` to see whether the key was ever written or deleted"
         return run.tell(KeyNotFoundError(f"key '{result.text}' not found", hint=hint))
     if len(result.siblings) > 1:
         if is_table:
             show_siblings(run, result)
-        told = f"key '{result.text}' has {len(result.siblings)} conflicting versions"
-        return run.tell(ConflictError(told, hint=conflict_hint(result)))
+        message = f"key '{result.text}' has {len(result.siblings)} conflicting versions"
+        return run.tell(ConflictError(message, hint=conflict_hint(result)))
     value = result.value or b""
     if alone and not run.out.is_json:
         run.out.content(value)

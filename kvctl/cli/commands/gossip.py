@@ -1,4 +1,4 @@
-"""Beliefs, as opposed to facts: what each node thinks of each; and waiting for either."""
+"""`kvctl gossip` and `wait`: show each node's liveness view, and wait for a condition."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _PROCESS = {
     UNRESPONSIVE: "{0} is running but not responding; check `kvctl logs {0}` for the cause.",
 }
 Since = Mapping[tuple[str, str], Sequence[NodeEvent]]
-"""(Viewer, member) → what the viewer has told of its doubts since it last heard of the member."""
+"""The suspect and down events for each (viewer, member) pair since the member was last alive."""
 
 
 @command("gossip")
@@ -57,31 +57,36 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
         silent = nodes.silent(rows)
     members = list(dict.fromkeys([*config.names, *chain(*rows.values())]))
     viewers = sorted(rows, key=members.index)
-    centers = config.centers
-    placed = {one: f"{one}@{centers[one]}" if one in centers else one for one in members}
+    dc_by_node = config.centers
+    labels = {
+        node: f"{node}@{dc_by_node[node]}" if node in dc_by_node else node for node in members
+    }
     table = Table(
-        ("NODE", *(f"SEES {placed[member]}" for member in members)),
-        [(placed[one], *(_belief(rows[one].get(member)) for member in members)) for one in viewers],
+        ("NODE", *(f"SEES {labels[member]}" for member in members)),
+        [
+            (labels[node], *(_belief(rows[node].get(member)) for member in members))
+            for node in viewers
+        ],
     )
     views = {
-        name: {member: BeliefDocument.of(belief) for member, belief in rows[name].items()}
+        name: {member: BeliefDocument.of(liveness) for member, liveness in rows[name].items()}
         for name in viewers
     }
     items = [
-        {"node": name, "member": member, **msgspec.to_builtins(belief)}
+        {"node": name, "member": member, **msgspec.to_builtins(liveness)}
         for name, row in views.items()
-        for member, belief in row.items()
+        for member, liveness in row.items()
     ]
     document = GossipDocument(views=views)
     run.out.result(document, table, items)
     if explain:
-        since = doubts_told(directory, document.views)
-        details = partial(_details, run.cluster().status(), since)
+        suspicions = doubts_told(directory, document.views)
+        details = partial(_details, run.cluster().status(), suspicions)
         uses_fallbacks = config.quorum.mode == "sloppy" and len(config.nodes) > config.quorum.n
-        told = explain_gossip(
+        explanation = explain_gossip(
             document, config.timing.suspect_after_ms, silent, details, uses_fallbacks=uses_fallbacks
         )
-        run.out.explain(told)
+        run.out.explain(explanation)
     if silent:
         run.out.note(f"no response from {', '.join(silent)}")
     if not explain and doubts_in(document):
@@ -103,7 +108,7 @@ def wait(
         list[str],
         "CONDITION",
         "Condition to wait for: ready, converged, hints=0, noticed or 'seen n3=down'.",
-        lambda cluster: [*_CONDITIONS, *(f"seen {one}=down" for one in known_nodes(cluster))],
+        lambda cluster: [*_CONDITIONS, *(f"seen {node}=down" for node in known_nodes(cluster))],
     ],
 ) -> None:
     """Wait until the cluster meets a condition.
@@ -128,41 +133,44 @@ def wait(
 
 
 # ------------------------------------------------------------------ suspicion
-# Why a node is believed away, and since when: from events, processes and injected faults.
 
 
 def _details(
     status: ClusterStatus, since: Since, members: Sequence[str], viewers: Sequence[str]
 ) -> Iterator[str]:
-    if told := since_when(members, viewers, since):
-        yield f"{listed_with_and(members)} {'has' if len(members) == 1 else 'have'} been {told}."
+    """Explain when and why `viewers` marked `members` as suspect or down."""
+    if timeline := since_when(members, viewers, since):
+        verb = "has" if len(members) == 1 else "have"
+        yield f"{listed_with_and(members)} {verb} been {timeline}."
     yield from causes_of(members, viewers, status, status.in_force)
 
 
 def doubts_told(directory: ClusterDirectory, viewers: Iterable[str]) -> Since:
-    """From the events of these nodes."""
-    told: dict[tuple[str, str], list[NodeEvent]] = {}
+    """Read the current suspect and down events from the event logs of `viewers`."""
+    events_by_pair: dict[tuple[str, str], list[NodeEvent]] = {}
     for event in events_told(directory, viewers, about=b'"member_'):
-        doubts = told.setdefault((event.node, str(event.fields.get("member"))), [])
+        events = events_by_pair.setdefault((event.node, str(event.fields.get("member"))), [])
         if event.kind in _TOLD:
-            doubts.append(event)
+            events.append(event)
         elif event.kind == "member_alive":
-            doubts.clear()
-    return told
+            events.clear()
+    return events_by_pair
 
 
 def since_when(members: Sequence[str], viewers: Sequence[str], since: Since) -> str:
-    """`suspected since 12:03:04.120 (no direct contact) and down since 12:03:06.001`, by the first
-    viewer; "" if no event is left of it."""
+    """Describe when any viewer first marked the members, or return "" if no events remain.
+
+    Example: `suspected since 12:03:04.120 (no direct contact) and down since 12:03:06.001`.
+    """
     events = [event for pair in product(viewers, members) for event in since.get(pair, ())]
     parts = []
-    for kind, word in _TOLD.items():
+    for kind, state in _TOLD.items():
         of_kind = [event for event in events if event.kind == kind]
         if of_kind:
             first = min(of_kind, key=lambda event: event.at_ms)
             because = first.fields.get("because")
             why = f" ({because})" if because else ""
-            parts.append(f"{word} since {clock_time(first.at_ms)}{why}")
+            parts.append(f"{state} since {clock_time(first.at_ms)}{why}")
     return " and ".join(parts)
 
 
@@ -172,22 +180,22 @@ def causes_of(
     status: ClusterStatus,
     faults: Iterable[LinkFault],
 ) -> Iterator[str]:
-    """What kvctl sees of the reason, which the nodes cannot: their processes, and faults."""
-    known = {node.id: node for node in status.nodes if node.id in members}
-    for member, node in known.items():
+    """Yield the causes that kvctl can see but the nodes cannot: process states and faults."""
+    nodes = {node.id: node for node in status.nodes if node.id in members}
+    for member, node in nodes.items():
         if node.state in _PROCESS:
             yield _PROCESS[node.state].format(member, node.reason.rstrip("."))
-    running = sorted(member for member, node in known.items() if node.state == UP)
+    running = sorted(member for member, node in nodes.items() if node.state == UP)
     if not running:
         return
-    between = {*product(viewers, running), *product(running, viewers)}
-    guilty = [fault for fault in faults if between.intersection(fault.links)]
-    for fault in guilty:
+    links = {*product(viewers, running), *product(running, viewers)}
+    relevant = [fault for fault in faults if links.intersection(fault.links)]
+    for fault in relevant:
         yield (
             f"Fault {fault.id} affects the links between these nodes "
             f"({effect_of(fault)}: {links_of(fault)}); run `kvctl heal {fault.id}` to remove it."
         )
-    if not guilty:
+    if not relevant:
         verb, pronoun = ("responds", "it") if len(running) == 1 else ("respond", "they")
         yield (
             f"{listed_with_and(running)} {verb} to kvctl and no injected fault affects these "

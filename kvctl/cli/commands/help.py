@@ -1,4 +1,4 @@
-"""`kvctl help`: the manual at a terminal, and as files."""
+"""`kvctl help` and `version`: show or export the manual, and print version information."""
 
 from __future__ import annotations
 
@@ -20,7 +20,6 @@ from kvctl_node.protocol.codec import PROTOCOL_VERSION
 from kvctl_node.storage.migrations import FORMAT_VERSION
 
 # ------------------------------------------------------------------ version
-# `kvctl version`: what runs here, for scripts and reports.
 
 
 @command("version")
@@ -32,15 +31,17 @@ def version(run: Invocation) -> None:
     )
 
 
-# ------------------------------------------------------------------ man page
-# Markdown of the manual as troff, for `man`: headings, paragraphs, lists, code, tables.
+# ------------------------------------------------------------------ man pages
 
 
 _MARK = re.compile(r"\*\*(.+?)\*\*|`(.+?)`|\*(\S.*?)\*")
 
 
 def man_page(name: str, about: str, text: str, *, section: int = 7) -> str:
-    """The topic as a page of section 7; of section 1, if it is about a command."""
+    """Convert Markdown headings, paragraphs, lists, code and tables to a troff man page.
+
+    Use section 7 for manual topics and section 1 for commands.
+    """
     lines = [
         f'.TH "KVCTL-{name.upper()}" {section}',
         ".SH NAME",
@@ -52,11 +53,11 @@ def man_page(name: str, about: str, text: str, *, section: int = 7) -> str:
         if line.startswith("```"):
             fenced = not fenced
             continue
-        # An empty line belongs to the code around it.
-        now_code = fenced or line.startswith("    ") or (is_code and not line)
-        if now_code != is_code:
-            lines.append(".nf" if now_code else ".fi")
-            is_code = now_code
+        # A blank line does not end a code block.
+        line_is_code = fenced or line.startswith("    ") or (is_code and not line)
+        if line_is_code != is_code:
+            lines.append(".nf" if line_is_code else ".fi")
+            is_code = line_is_code
         lines += [_sheltered(_escaped(line))] if is_code else _prose(line)
     return "\n".join([*lines, ""])
 
@@ -76,18 +77,22 @@ def _prose(line: str) -> list[str]:
 
 
 def _sheltered(line: str) -> str:
-    """A line of text that could be taken for a request to troff, made harmless."""
+    """Escape a line that troff would otherwise interpret as a request."""
     return f"\\&{line}" if line.startswith((".", "'")) else line
 
 
 def _marked(text: str) -> str:
-    """Emphasis in troff's way."""
-    parts, at = [], 0
+    """Convert Markdown emphasis and code spans to troff bold."""
+    parts, offset = [], 0
     for match in _MARK.finditer(text):
-        parts += [_escaped(text[at : match.start()]), "\\fB", _escaped(match[match.lastindex or 0])]
+        parts += [
+            _escaped(text[offset : match.start()]),
+            "\\fB",
+            _escaped(match[match.lastindex or 0]),
+        ]
         parts.append("\\fR")
-        at = match.end()
-    return "".join(parts) + _escaped(text[at:])
+        offset = match.end()
+    return "".join(parts) + _escaped(text[offset:])
 
 
 def _escaped(text: str) -> str:
@@ -126,10 +131,10 @@ def show_help(
             )
         _write(run, write)
     elif not topic:
-        about = topics()
-        items = [{"topic": name, "about": text} for name, text in about.items()]
+        descriptions = topics()
+        items = [{"topic": name, "about": text} for name, text in descriptions.items()]
         run.out.result(
-            {"topics": items}, Table(("TOPIC", "DESCRIPTION"), list(about.items())), items
+            {"topics": items}, Table(("TOPIC", "DESCRIPTION"), list(descriptions.items())), items
         )
         run.out.told("hint: run `kvctl help TOPIC` to read a page, or `kvctl --help` for commands")
     else:
@@ -138,24 +143,24 @@ def show_help(
 
 def _explain(run: Invocation, words: tuple[str, ...]) -> None:
     """Show a page, a command's help or a definition, in that order of precedence."""
-    asked = " ".join(words)
+    query = " ".join(words)
     path = (*ALIASES.get(words[0], words[:1]), *words[1:])
-    if find_page(asked):
-        _read(run, topic_text(asked))
-        if asked in COMMANDS:
-            run.out.told(f"hint: run `kvctl {asked} --help` for the command's options")
-    elif path[0] in COMMANDS and not (words[1:] and find_term(asked)):  # `merkle tree` is a term
+    if find_page(query):
+        _read(run, topic_text(query))
+        if query in COMMANDS:
+            run.out.told(f"hint: run `kvctl {query} --help` for the command's options")
+    elif path[0] in COMMANDS and not (words[1:] and find_term(query)):  # `merkle tree` is a term
         found, _ = find(path, {})
         page = help_text(found) if isinstance(found, Command) else group_help(found)
         _read(run, page, is_markdown=False)
-        if term := find_term(asked):
+        if term := find_term(query):
             run.out.told(f"hint: see `kvctl help {term.page}` for background on this term")
     else:
-        _read(run, definition_text(asked) or topic_text(asked))
+        _read(run, definition_text(query) or topic_text(query))
 
 
 def _read(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
-    """Markdown is drawn and paged at a terminal; in a pipe all is written as it is."""
+    """Print help text, rendering Markdown in a pager if stdout is a terminal."""
     if run.out.is_json:
         run.out.json_line({"text": text})
     elif run.out.is_terminal and is_markdown:
@@ -166,14 +171,14 @@ def _read(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
 
 def _write(run: Invocation, folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
-    for name, about in topics().items():
+    for name, summary in topics().items():
         text = topic_text(name)
         (folder / f"{name}.md").write_text(text, encoding="utf-8")
-        (folder / f"kvctl-{name}.7").write_text(man_page(name, about, text), encoding="utf-8")
+        (folder / f"kvctl-{name}.7").write_text(man_page(name, summary, text), encoding="utf-8")
     commands = list(all_commands())
-    for one in commands:
-        name, text = one.path.replace(" ", "-"), help_text(one)
-        page = man_page(name, one.summary, f"\n```\n{text}\n```", section=1)
+    for definition in commands:
+        name, text = definition.path.replace(" ", "-"), help_text(definition)
+        page = man_page(name, definition.summary, f"\n```\n{text}\n```", section=1)
         (folder / f"kvctl-{name}.1").write_text(page, encoding="utf-8")
     run.out.note(
         f"wrote {len(topics())} manual pages and {len(commands)} command pages to {folder}"

@@ -1,6 +1,7 @@
-"""The lab: a cluster in this process, whose network and clock are in a person's hands.
+"""`kvctl lab`: a simulated in-process cluster whose network and clock the user controls.
 
-`open` lets somebody play with it, `find` looks for a way to a state, and `puzzles` have goals.
+`open` runs the lab interactively or from a script, `find` searches for steps that satisfy an
+assertion, and `puzzles` offers exercises with a goal.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from kvctl.errors import ExitCode
 from kvctl.lab.assertions.parser import read_claim
 from kvctl.lab.examples import EXAMPLES, example_text
 from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.progress import Progress as Solved
+from kvctl.lab.puzzles.progress import Progress as PuzzleProgress
 from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, puzzle_named
 from kvctl.lab.search.search import find
 from kvctl.lab.steps.diagram import draw
@@ -48,12 +49,12 @@ _PUZZLES: Columns = {
     ">#": "number",
     "NAME": "name",
     "PUZZLE": "title",
-    "SOLVED": lambda one: "yes" if one.solved else "",
+    "SOLVED": lambda puzzle: "yes" if puzzle.solved else "",
 }
 
 
 def known_puzzles(_: str | None) -> Iterable[str]:
-    return (one.name for one in all_puzzles())
+    return (puzzle.name for puzzle in all_puzzles())
 
 
 @command("open", draws=[OutputFormat.MERMAID])
@@ -80,10 +81,10 @@ def open_lab(
       kvctl lab --script run.lab -o json        print the steps and the final state as JSON
       echo 'put cart apples' | kvctl lab        read steps from stdin
     """
-    by_hand = sys.stdin.isatty()
-    place = script or file or ("" if by_hand else STDIN)
-    steps = _read(place, [f"nodes={nodes}", f"seed={seed}"])
-    if script or run.options.output or not (by_hand and run.out.is_terminal):
+    is_interactive = sys.stdin.isatty()
+    source = script or file or ("" if is_interactive else STDIN)
+    steps = _read(source, [f"nodes={nodes}", f"seed={seed}"])
+    if script or run.options.output or not (is_interactive and run.out.is_terminal):
         _play(run.out, steps)
         return
     check_terminal()
@@ -93,7 +94,10 @@ def open_lab(
 
 
 def _read(place: str, usual: list[str]) -> Script:
-    """The steps in a pipe, a file, or an example. Their own line about the cluster wins."""
+    """Load a lab script from stdin, a file or a built-in example.
+
+    Cluster settings in the script override `defaults`.
+    """
     if not place:
         return read_script("", usual=usual)
     if place == STDIN:
@@ -122,22 +126,22 @@ def _text_of(data: bytes, source: str) -> str:
 
 
 def _play(out: Output, script: Script) -> None:
-    """Take all steps, and show what they did."""
-    played = script.begin()
-    for taken in script.play(played):
+    """Run every step of a script and print the results."""
+    lab_run = script.begin()
+    for step in script.play(lab_run):
         if out.format is OutputFormat.JSONL:
-            out.json_line(LabStep(taken.line, taken.said))
+            out.json_line(LabStep(step.line, step.said))
         elif out.format is OutputFormat.PLAIN:
-            out.line(f"{taken.line}\t{taken.said}")
+            out.line(f"{step.line}\t{step.said}")
         elif out.format is OutputFormat.TABLE:
-            out.line(taken.line)
-            _print_events(out, taken)
+            out.line(step.line)
+            _print_events(out, step)
     if out.format is OutputFormat.MERMAID:
-        out.content(draw(played).encode())
+        out.content(draw(lab_run).encode())
     elif out.format is OutputFormat.JSON:
-        out.json_line(document_of(played))
-    elif out.format is OutputFormat.TABLE and (under_way := messages_of(played)):
-        out.result({}, Table.of(under_way, _MESSAGES, title="in flight"))
+        out.json_line(document_of(lab_run))
+    elif out.format is OutputFormat.TABLE and (in_flight := messages_of(lab_run)):
+        out.result({}, Table.of(in_flight, _MESSAGES, title="in flight"))
 
 
 def _print_events(out: Output, taken: Taken) -> None:
@@ -156,7 +160,7 @@ def find_way(
     seed: Seed = 0,
     runs: Annotated[int, "Maximum number of random runs to try.", Between(1)] = RUNS,
 ) -> ExitCode:
-    """Find a few steps that lead to a state.
+    """Search for a short sequence of steps that satisfies an assertion.
 
     Generates short random runs until one satisfies the assertion, removes the unnecessary steps,
     and prints the result as a script for `kvctl lab`. Exits with code 1 if no run satisfies the
@@ -167,16 +171,16 @@ def find_way(
       kvctl lab find 'lost(cart)' r=1 w=1 > lost.lab
       kvctl lab find 'down(n2) by n1' nodes=5
     """
-    wanted = read_claim(claim)
+    assertion = read_claim(claim)
     given = [*settings, *([f"seed={seed}"] if seed else [])]
-    with Progress("search", wanted=not run.out.quiet, counted="steps") as tried:
-        way = find(wanted, read_settings(given), runs, tried.advance)
-    script = None if way.run is None else f"{way.run.text}expect {wanted.text}\n"
+    with Progress("search", wanted=not run.out.quiet, counted="steps") as progress:
+        result = find(assertion, read_settings(given), runs, progress.advance)
+    script = None if result.run is None else f"{result.run.text}expect {assertion.text}\n"
     if run.out.is_json:
-        run.out.json_line(LabWay(wanted.text, way.runs, way.steps, script))
+        run.out.json_line(LabWay(assertion.text, result.runs, result.steps, script))
     elif script is not None:
         run.out.content(script.encode())
-    effort = f"{counted(way.runs, 'run')} ({counted(way.steps, 'step')})"
+    effort = f"{counted(result.runs, 'run')} ({counted(result.steps, 'step')})"
     if script is None:
         run.out.note(f"no match found after {effort}; increase --runs or try another --seed")
         return ExitCode.NO
@@ -192,7 +196,7 @@ def work_on_puzzles(
     hint: Annotated[bool, "Show the next hint."] = False,
     solution: Annotated[bool, "Show a solution and explain each step."] = False,
 ) -> ExitCode:
-    """Bring about what a replicated store can do to its users.
+    """Solve puzzles by reproducing the anomalies of a replicated store.
 
     Without NAME, lists the puzzles. With NAME, opens that puzzle in the lab and shows your progress
     toward its goal. Any sequence of allowed steps that reaches the goal solves the puzzle.
@@ -203,7 +207,7 @@ def work_on_puzzles(
       kvctl lab puzzles old-value < run.lab     check a solution from a file
       kvctl lab puzzles old-value --hint        show the next hint
     """
-    solved = Solved()
+    solved = PuzzleProgress()
     if not name:
         found = [_document(puzzle, solved) for puzzle in all_puzzles()]
         run.out.result(LabPuzzles(found), Table.of(found, _PUZZLES), found)
@@ -226,21 +230,21 @@ def work_on_puzzles(
     return ExitCode.DONE
 
 
-def _document(puzzle: Puzzle, solved: Solved) -> LabPuzzle:
-    past = solved.of(puzzle.name)
+def _document(puzzle: Puzzle, solved: PuzzleProgress) -> LabPuzzle:
+    progress = solved.of(puzzle.name)
     return LabPuzzle(
         number=puzzle.number,
         name=puzzle.name,
         title=puzzle.title,
         task=puzzle.task,
         goal=puzzle.goal.text,
-        solved=bool(past.solution),
-        hints=list(puzzle.hints[: past.hints]),
+        solved=bool(progress.solution),
+        hints=list(puzzle.hints[: progress.hints]),
     )
 
 
 def _replay(out: Output, puzzle: Puzzle) -> None:
-    """A solution, with the reason for each step before it."""
+    """Run a puzzle's solution, printing the explanation before each step."""
     attempt = Attempt(puzzle)
     out.sentence(puzzle.task)
     out.line(attempt.run.settings.line)
@@ -260,25 +264,25 @@ def _print_lesson(out: Output, puzzle: Puzzle) -> None:
 
 
 def _take(out: Output, attempt: Attempt, line: str) -> None:
-    taken = attempt.take(line)
-    if taken is not None:
-        out.line(f"> {taken.line}")
-        _print_events(out, taken)
+    step = attempt.take(line)
+    if step is not None:
+        out.line(f"> {step.line}")
+        _print_events(out, step)
 
 
-def _try_steps(out: Output, puzzle: Puzzle, solved: Solved) -> ExitCode:
-    """Take the steps in a pipe, until the goal is reached."""
+def _try_steps(out: Output, puzzle: Puzzle, solved: PuzzleProgress) -> ExitCode:
+    """Run steps from stdin until the goal is reached, and report whether it was."""
     attempt = Attempt(puzzle)
     for line in map(str.strip, _piped().splitlines()):
         if line and not line.startswith("#"):
             _take(out, attempt, line)
             if attempt.finding.holds:
                 break
-    found, steps = attempt.finding, attempt.run.lines
-    if not found.holds:
-        out.sentence(f"not solved: {found.why}")
+    result, steps = attempt.finding, attempt.run.lines
+    if not result.holds:
+        out.sentence(f"not solved: {result.why}")
         return ExitCode.NO
     solved.solve(puzzle.name, steps)
-    out.sentence(f"solved in {counted(len(steps), 'step')}: {found.why}")
+    out.sentence(f"solved in {counted(len(steps), 'step')}: {result.why}")
     _print_lesson(out, puzzle)
     return ExitCode.DONE

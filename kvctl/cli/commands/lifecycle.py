@@ -1,7 +1,7 @@
-"""Single nodes: start, stop, restart, kill, pause, resume, wipe.
+"""Node lifecycle commands: `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `wipe`.
 
-Each returns when what it says is done, and names the nodes it did it to; a node that was already in
-that state is left alone and not named.
+Each command returns once its action is complete and lists the affected nodes. Nodes that were
+already in the requested state are skipped and not listed.
 """
 
 from __future__ import annotations
@@ -42,8 +42,8 @@ def start(
       kvctl start --all
     """
     with tells_what_runs(run):
-        done = _chosen(run, nodes, everyone).start(*nodes, wait=not no_wait)
-    _show(run, "started", done)
+        affected = _chosen(run, nodes, everyone).start(*nodes, wait=not no_wait)
+    _show(run, "started", affected)
 
 
 @command("stop", goes_on=True)
@@ -58,8 +58,8 @@ def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
       kvctl stop n3 --for 10s
     """
     grace_s = run.options.timeout or 10.0
-    done = _chosen(run, nodes, everyone).stop(*nodes, for_s=for_, grace_s=grace_s)
-    _show(run, "stopped", done, for_)
+    affected = _chosen(run, nodes, everyone).stop(*nodes, for_s=for_, grace_s=grace_s)
+    _show(run, "stopped", affected, for_)
 
 
 @command("restart", goes_on=True)
@@ -86,8 +86,8 @@ def restart(
         raise InvalidRequestError("--rolling and --no-wait cannot be used together")
     with tells_what_runs(run):
         cluster = _chosen(run, nodes, everyone)
-        done = cluster.restart(*nodes, wait=not no_wait, rolling=rolling)
-    _show(run, "restarted", done)
+        affected = cluster.restart(*nodes, wait=not no_wait, rolling=rolling)
+    _show(run, "restarted", affected)
 
 
 @command("kill", goes_on=True)
@@ -140,9 +140,9 @@ def wipe(
       kvctl wipe n3
     """
     with tells_what_runs(run):
-        done = _chosen(run, nodes, everyone).wipe(*nodes, wait=not no_wait)
-    _show(run, "wiped", done)
-    if done:
+        affected = _chosen(run, nodes, everyone).wipe(*nodes, wait=not no_wait)
+    _show(run, "wiped", affected)
+    if affected:
         run.out.told(
             "a wiped node does not count toward read quorums until it is rebuilt from the other "
             "replicas"
@@ -151,7 +151,10 @@ def wipe(
 
 
 def _chosen(run: Invocation, nodes: tuple[str, ...], everyone: bool) -> Cluster:
-    """The cluster. To its methods no name means all nodes, so that must be said."""
+    """Validate the node selection and return the cluster.
+
+    `Cluster` methods treat an empty selection as all nodes, so the CLI requires `--all` for that.
+    """
     if everyone and nodes:
         raise InvalidRequestError("--all cannot be used together with node names")
     if not everyone and not nodes:
@@ -180,7 +183,7 @@ def _show(run: Invocation, verb: str, nodes: tuple[str, ...], for_s: float | Non
 
 @contextmanager
 def tells_what_runs(run: Invocation) -> Iterator[None]:
-    """An interrupt in the block goes on as one, after a sentence about the cluster."""
+    """On Ctrl-C inside the block, print which nodes are running and re-raise the interrupt."""
     try:
         yield
     except KeyboardInterrupt:
@@ -194,10 +197,10 @@ def _what_runs(cluster: Cluster) -> list[str]:
         pids, names = cluster.running_pids(), cluster.nodes
     except ClusterNotFoundError:
         return ["interrupted before any node was started"]
-    ending = cluster.stopping() & pids.keys()  # what was asked to stop goes on stopping
+    stopping = cluster.stopping() & pids.keys()  # Signaled nodes continue to shut down.
     groups = {
-        "running": [node for node in names if node in pids and node not in ending],
-        "stopping": [node for node in names if node in ending],
+        "running": [node for node in names if node in pids and node not in stopping],
+        "stopping": [node for node in names if node in stopping],
         "not running": [node for node in names if node not in pids],
     }
     states = [

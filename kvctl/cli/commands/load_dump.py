@@ -1,10 +1,11 @@
-"""Moving records in and out: load and dump, both streaming.
+"""`kvctl load` and `dump`: streaming import and export of records.
 
-`load` keeps many requests in flight, but never two for the same key, so the last line of a key
-wins. A file is sorted by the owners of its keys, some thousand lines at a time (`read_ahead`). A
-refused record does not stop it: it reports each cause at the end and exits with 1. The
-client retries a request without an answer under the same id. If its fate is still unknown after
-that, `load` says so; loading the file again is safe.
+`load` keeps many requests in flight, but never two for the same key, so the last record for a key
+wins. A file is sorted by token a few thousand lines at a time (see
+`kvctl.transfer.ring_order`). A rejected record does not stop the import: `load` reports each cause
+at the end and exits with code 1. The client retries an unanswered request with the same request ID.
+If the outcome is still unknown, `load` reports the record as indeterminate, and it is safe to load
+the file again.
 """
 
 from __future__ import annotations
@@ -93,25 +94,30 @@ def load(
             define(run, client, dry_run=dry_run)
         if dry_run:
             return ExitCode.DONE
-        outcome, in_flight = Outcome(run), in_flight or client.usual_in_flight
+        reporter, in_flight = Outcome(run), in_flight or client.usual_in_flight
         loader = (
-            Mover(outcome.on_refusal, in_flight=in_flight, merge=merge)
+            Mover(reporter.on_refusal, in_flight=in_flight, merge=merge)
             if target
-            else Loader(outcome.on_refusal, in_flight=in_flight, w=w)
+            else Loader(reporter.on_refusal, in_flight=in_flight, w=w)
         )
         chunks = read_chunks(stream, loader.on_idle)
-        entries = outcome.described(read_entries(chunks, options, outcome.input, file))
+        entries = reporter.described(read_entries(chunks, options, reporter.input, file))
         if size is not None and not target:
             entries = in_ring_order(entries)
-        wanted = not run.out.quiet and not run.out.is_json
-        with Progress("load", total=size, wanted=wanted) as progress, outcome.summed_up(loader):
+        show_progress = not run.out.quiet and not run.out.is_json
+        with (
+            Progress("load", total=size, wanted=show_progress) as progress,
+            reporter.summed_up(loader),
+        ):
             loader.load(client, entries, progress.advance)
     return exit_code(loader)
 
 
 def _open(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:
-    """The stream to read, and how large it is; None for a pipe, where the next line may take its
-    time."""
+    """Open the input and return it with its size in bytes.
+
+    The size is None for anything but a regular file, such as a pipe, where reads may block.
+    """
     try:
         if file == "-":
             stream = open_stdin(
@@ -119,12 +125,12 @@ def _open(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:
             )
         else:
             stream = stack.enter_context(open(file, "rb"))  # noqa: PTH123, SIM115 - the stack closes it
-        found = os.fstat(stream.fileno())
-    except io.UnsupportedOperation:  # not a file: a Python program that calls kvctl has replaced it
+        info = os.fstat(stream.fileno())
+    except io.UnsupportedOperation:  # The calling program replaced stdin with a non-file object.
         return stream, None
     except OSError as error:
         raise InvalidRequestError(f"cannot read {file}: {error.strerror}") from error
-    return stream, found.st_size if stat.S_ISREG(found.st_mode) else None
+    return stream, info.st_size if stat.S_ISREG(info.st_mode) else None
 
 
 @command("dump")
@@ -159,12 +165,15 @@ def dump(
       diff <(kvctl -c a dump --sort) <(kvctl -c b dump --sort)
       kvctl dump | kvctl load --target etcd://localhost:2379
     """
-    wanted = not run.out.quiet and not run.out.is_terminal
-    with connect(run, target, at, r=r) as client, Progress("dump", wanted=wanted) as progress:
+    show_progress = not run.out.quiet and not run.out.is_terminal
+    with (
+        connect(run, target, at, r=r) as client,
+        Progress("dump", wanted=show_progress) as progress,
+    ):
         results: Iterable[GetResult] = client.scan(prefix, r=r)
         if format == "csv":
             run.out.content(csv_dump.header_row())
-        for result in sorted(results, key=lambda one: one.key) if sort else results:
+        for result in sorted(results, key=lambda record: record.key) if sort else results:
             if not result.found:
                 continue
             if format == "csv":
@@ -173,7 +182,7 @@ def dump(
                 run.out.json_line(record_document(result))
             progress.advance()
     run.out.note(f"exported {counted(progress.records, 'record')}")
-    left_out: dict[str, int] = client.left_out if isinstance(client, StoreClient) else {}
-    for what, count in left_out.items():
-        run.out.warn(f"skipped {what.format(counted(count, 'key'))}")
-    return ExitCode.NO if left_out.keys() - {EXPIRY} else ExitCode.DONE
+    skipped: dict[str, int] = client.left_out if isinstance(client, StoreClient) else {}
+    for template, count in skipped.items():
+        run.out.warn(f"skipped {template.format(counted(count, 'key'))}")
+    return ExitCode.NO if skipped.keys() - {EXPIRY} else ExitCode.DONE

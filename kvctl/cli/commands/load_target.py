@@ -1,7 +1,8 @@
-"""Records on their way into another store: Redis, etcd or Cassandra.
+"""Loading of records into an external store: Redis, etcd or Cassandra.
 
-Such a store keeps one value for each key. So siblings are refused, with the command that settles
-them, unless the user names a rule that decides. In the end everything is read back.
+These stores hold one value per key, so a record with siblings is rejected unless the user supplies
+a merge command. The error suggests how to resolve the siblings. After the load, all records are
+read back and verified.
 """
 
 from __future__ import annotations
@@ -32,9 +33,10 @@ if TYPE_CHECKING:
 def connect(
     run: Invocation, target: str, at: At, *, r: int | None = None, w: int | None = None
 ) -> Client:
-    """A client of the store at this URL; "": of the cluster. A context manager.
+    """Return a client for the store at the `target` URL, or for the cluster if it is empty.
 
-    Raises `InvalidRequestError` if there is a level, and a number of replicas, too.
+    The client is a context manager. Raises `InvalidRequestError` if a consistency level is combined
+    with `r` or `w`.
     """
     if not target:
         return run.connect(at, r=r, w=w)
@@ -43,9 +45,9 @@ def connect(
 
 
 def define(run: Invocation, client: Client, *, dry_run: bool) -> None:
-    """Make what the store lacks to hold records. It is printed before that; or only that."""
+    """Print and run the statements that create any missing schema. A dry run only prints them."""
     target = cast("StoreClient", client).target
-    statements = [f"{one};" for one in target.missing_definition()]
+    statements = [f"{statement};" for statement in target.missing_definition()]
     if not dry_run:
         for statement in statements:
             run.out.note(statement)
@@ -58,13 +60,13 @@ def define(run: Invocation, client: Client, *, dry_run: bool) -> None:
 
 
 class Mover(Loader):
-    """Loads records into another store, and compares."""
+    """A loader that writes records to an external store and then verifies them."""
 
-    silent = (IndeterminateError, UnavailableError)  # also a connection that is refused
+    silent = (IndeterminateError, UnavailableError)  # This includes refused connections.
     silent_hint = "check that the target store is running and has free space"
 
     def __init__(self, on_refusal: OnRefusal, *, in_flight: int, merge: str | None) -> None:
-        """`merge`: a shell command that makes one value of siblings."""
+        """Create a loader. `merge` is a shell command that merges siblings into one value."""
         super().__init__(on_refusal, in_flight=in_flight)
         self._merge = merge
         self._sent = Comparison()
@@ -73,7 +75,7 @@ class Mover(Loader):
         """Do nothing: an external store's batch sends each write from a background thread."""
 
     def finish(self, client: Client) -> None:
-        """Read everything back. That also tells what became of writes without an answer."""
+        """Read all records back, which also determines the outcome of indeterminate writes."""
         self._sent.compare(client, self.in_flight)
         self.differing = self._sent.differ + self._sent.unread
         if not self.differing:
@@ -83,18 +85,22 @@ class Mover(Loader):
         return {**super().counts(), "differing": self.differing}
 
     def summary(self) -> str:
-        sent = self._sent
-        if not (sent.equal or self.differing):
-            return super().summary()  # nothing was read back
-        told = [super().summary(), f"verified {counted(sent.equal, 'key')} in the target store"]
-        if sent.differ:
-            named = ", ".join(map(one_line, map(bytes_of, sent.differing)))
-            told.append(
-                f"{sent.differ:,} did not match: {named}{', ...' * (sent.differ > NAMED_MAX)}"
+        verifier = self._sent
+        if not (verifier.equal or self.differing):
+            return super().summary()  # Nothing was read back.
+        parts = [
+            super().summary(),
+            f"verified {counted(verifier.equal, 'key')} in the target store",
+        ]
+        if verifier.differ:
+            keys = ", ".join(map(one_line, map(bytes_of, verifier.differing)))
+            parts.append(
+                f"{verifier.differ:,} did not match: {keys}"
+                f"{', ...' * (verifier.differ > NAMED_MAX)}"
             )
-        if sent.unread:
-            told.append(f"{sent.unread:,} could not be read back")
-        return "; ".join(told)
+        if verifier.unread:
+            parts.append(f"{verifier.unread:,} could not be read back")
+        return "; ".join(parts)
 
     def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
         try:
@@ -111,7 +117,7 @@ class Mover(Loader):
         super().refuse(number, key, error)
 
     def _decided(self, record: LoadedRecord) -> bytes:
-        """The value in place of siblings."""
+        """Return a record's merged value. Raises `InvalidRequestError` without `--merge`."""
         if self._merge is None:
             raise InvalidRequestError(
                 f"the record has {len(record.versions)} siblings, but the target store holds only "
@@ -119,5 +125,7 @@ class Mover(Loader):
                 hint=f"run `{kvctl_command('resolve', record.key)}` first, or pass --merge",
             )
         values = ((value is None, *encode_value(value)) for value in record.versions)
-        documents = ({"value": text, "enc": enc, "deleted": gone} for gone, text, enc in values)
+        documents = (
+            {"value": text, "enc": enc, "deleted": deleted} for deleted, text, enc in values
+        )
         return merged(record.key, documents, self._merge)

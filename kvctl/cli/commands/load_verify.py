@@ -1,11 +1,11 @@
-"""After a load into another store: is everything there as it was sent?
+"""Read-back verification of the records loaded into an external store.
 
-Who moves away from a store wants to know that before it is switched off. An acknowledged write is
-not enough: in a store where the last writer wins, a value that was written there with a clock ahead
-hides the new one.
+A user who is migrating needs to know that the data arrived before shutting down the old store. An
+acknowledgment is not enough: in a last-write-wins store, an existing value with a future timestamp
+hides the new write.
 
-The last value of each key is kept as a hash, in a file of SQLite's own that goes with the process.
-So the memory stays bounded, however many records there are.
+A hash of each key's last value is kept in a temporary SQLite database that is deleted when the
+process exits, so memory use is bounded regardless of the number of records.
 """
 
 from __future__ import annotations
@@ -24,32 +24,35 @@ NAMED_MAX = 20
 
 
 class Comparison:
-    """What was sent: `note` each record, and `compare` in the end."""
+    """A log of the values sent to a store. Call `record` for each write, then `verify`."""
 
     def __init__(self) -> None:
         self.equal = 0
         self.differing: list[str] = []
-        """Keys with another value, or none; the first few."""
+        """The first few keys whose value is different or missing."""
         self.differ = 0
         self.unread = 0
-        """Keys that could not be read."""
+        """The number of keys that could not be read."""
         self._file = sqlite3.connect("")
         self._file.execute("CREATE TABLE sent (key BLOB PRIMARY KEY, hash BLOB) WITHOUT ROWID")
         self._fresh: dict[bytes, bytes] = {}
 
     def note(self, key: bytes, value: bytes | None) -> None:
-        """A record that is sent; None: one that deletes the key."""
+        """Record the value sent for a key. None means that the key was deleted."""
         self._fresh[key] = _hash_of(value)
         if len(self._fresh) >= KEPT_AT_ONCE:
             self._keep()
 
     def forget(self, key: bytes) -> None:
-        """A record that was refused: what the store has of the key is not ours."""
+        """Exclude a key from verification because the store rejected its write."""
         self._keep()
         self._file.execute("DELETE FROM sent WHERE key = ?", (key,))
 
     def compare(self, client: Client, in_flight: int) -> None:
-        """Read every key back. After a long row of failures the others count as unread."""
+        """Read every key back and compare its value with the one sent.
+
+        After many consecutive failures, stop and count the remaining keys as unreadable.
+        """
         failures = 0
 
         def on_read(pending: Pending) -> None:
@@ -58,14 +61,14 @@ class Comparison:
             if pending.error is not None:
                 self.unread += 1
                 return
-            found = pending.result()
-            [value] = found.values or (None,)
-            if _hash_of(value) == self._hash_sent(found.key):
+            result = pending.result()
+            [value] = result.values or (None,)
+            if _hash_of(value) == self._hash_sent(result.key):
                 self.equal += 1
                 return
             self.differ += 1
             if self.differ <= NAMED_MAX:
-                self.differing.append(found.text)
+                self.differing.append(result.text)
 
         with client.batch(in_flight) as batch:
             self._keep()

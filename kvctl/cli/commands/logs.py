@@ -1,8 +1,8 @@
-"""Looking back and watching: the nodes' logs for people, their events for programs.
+"""`kvctl logs` and `events`: print the nodes' text logs and structured events.
 
-Each node writes both files in its own directory, so they can be read while the node is dead. Lines
-of several nodes are merged by their time stamps. `-f` follows the files over restarts and
-rotations.
+Each node writes both files to its own directory, so they remain readable while the node is down.
+Lines from different nodes are merged by timestamp. `-f` follows the files across restarts and log
+rotation.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ Tail = Annotated[int | None, "-n", "--tail", "Show only the last N lines.", Betw
 Follow = Annotated[bool, "-f", "--follow", "Keep printing new lines as they are written."]
 Since = Annotated[Seconds | None, "Maximum age of the lines to show, such as 5m."]
 Line = tuple[Any, str, Any]
-"""When (what can be compared within one kind of file), which node, and what it wrote."""
+"""A (timestamp, node, content) tuple. Timestamps are comparable only within one kind of file."""
 
 
 @command("logs")
@@ -107,17 +107,17 @@ def events(
       kvctl events -f -o jsonl | jq .kind    machine-readable output
       kvctl events --tail 50 -o mermaid      sequence diagram (or -o shiviz)
     """
-    is_drawn = run.out.format in DIAGRAMS
-    if is_drawn and follow:
+    is_diagram = run.out.format in DIAGRAMS
+    if is_diagram and follow:
         raise InvalidRequestError(
             f"-o {run.out.format} cannot be used with --follow",
             hint="remove --follow; use --tail 50 to draw the most recent events",
         )
-    for one in kind:
-        if one not in EVENT_KINDS:
+    for requested in kind:
+        if requested not in EVENT_KINDS:
             raise InvalidRequestError(
-                f"unknown event kind {one!r}",
-                hint=did_you_mean(one, EVENT_KINDS)
+                f"unknown event kind {requested!r}",
+                hint=did_you_mean(requested, EVENT_KINDS)
                 or "see `kvctl help events` for the event kinds",
             )
     if key is not None:
@@ -128,7 +128,7 @@ def events(
 
     def read(lines: Iterable[bytes], name: str) -> Iterator[Line]:
         for line in lines:
-            event = read_event(line)  # None of a torn line: the disk was full
+            event = read_event(line)  # None for a line truncated by a full disk
             if event is None or (kind and event.kind not in kind):
                 continue
             if key is not None and not is_about(event, key.decode()):
@@ -136,11 +136,11 @@ def events(
             if not (is_brief and found_nothing(event)):
                 yield event.at_ms, name, event
 
-    told = _lines_of(run, files, read, begin_ms, tail=tail, follow=follow)
-    if is_drawn:
-        _draw(run, [event for _, _, event in told], list(files.by_name))
+    entries = _lines_of(run, files, read, begin_ms, tail=tail, follow=follow)
+    if is_diagram:
+        _draw(run, [event for _, _, event in entries], list(files.by_name))
         return
-    for _, _, event in told:
+    for _, _, event in entries:
         if run.out.is_json:
             run.out.json_line(event.to_document())
         else:
@@ -149,7 +149,7 @@ def events(
 
 
 def _draw(run: Invocation, events: list[NodeEvent], nodes: list[str]) -> None:
-    """The events as a diagram, in the notation that was asked for."""
+    """Print the events as a Mermaid diagram or a ShiViz log, depending on `-o`."""
     details = {key_of(event): details_of(event.fields) for event in events}
     if run.out.format is OutputFormat.MERMAID:
         run.out.content(mermaid_diagram(events, nodes, details).encode())
@@ -167,47 +167,47 @@ def _lines_of(
     tail: int | None,
     follow: bool,
 ) -> Iterator[Line]:
-    """The history from `begin` on, or its last lines; then, if followed, whatever comes."""
+    """Yield the lines since `begin`, or only the last `tail`, then new lines if following."""
 
-    def news() -> Iterator[Line]:
-        """What was written since the last call, merged by time."""
-        nodes = (read(one.new_lines(), name) for name, one in files.by_name.items())
+    def read_new_lines() -> Iterator[Line]:
+        """Return the lines written since the previous call, merged by timestamp."""
+        nodes = (read(file.new_lines(), name) for name, file in files.by_name.items())
         return merge(*nodes, key=itemgetter(0, 1))
 
     with closing(files):
-        history = (line for line in news() if line[0] >= begin)
+        history = (line for line in read_new_lines() if line[0] >= begin)
         yield from history if tail is None else deque(history, maxlen=tail)
         while follow:
             pause_while_read(POLL_INTERVAL_S)
-            yield from news()
+            yield from read_new_lines()
             try:
                 files.look_for_nodes()
             except ClusterNotFoundError:
                 run.out.note("stopped following because the cluster was deleted")
                 return
             except (ConfigError, InvalidRequestError):
-                continue  # who was meant has left; what is told of it was read
+                continue  # A selected node has left the cluster, and its lines were already read.
 
 
 def in_local_time(text: str) -> str:
-    """A log line whose stamp is of this machine's time zone, and says how far that is from UTC."""
+    """Convert a log line's timestamp to the local time zone, including the UTC offset."""
     try:
         at = datetime.fromisoformat(text[:STAMP_LENGTH]).astimezone()
     except ValueError:
-        return text  # a line without a stamp belongs to the one before it
+        return text  # A line without a timestamp continues the previous line.
     if not at.utcoffset():
         return text
     return at.isoformat(timespec="milliseconds") + text[STAMP_LENGTH:]
 
 
 def is_about(event: NodeEvent, key: str) -> bool:
-    """Whether the event names the key, alone or among the first of several."""
+    """Return True if the key is the event's `key`, or is among the sample in its `keys`."""
     keys = event.fields.get("keys", ())
     return event.fields.get("key") == key or (isinstance(keys, list) and key in keys)
 
 
 def format_event(event: NodeEvent) -> str:
-    """`12:03:04.120  n1  hint_stored  target=n3 key=user:1`."""
+    """Format an event as a line such as `12:03:04.120  n1  hint_stored  target=n3 key=user:1`."""
     details = " ".join(f"{name}={_brief(value)}" for name, value in event.fields.items())
     return f"{clock_time(event.at_ms)}  {event.node}  {event.kind}  {details}".rstrip()
 

@@ -1,4 +1,4 @@
-"""`kvctl metrics`: the figures of all nodes, for Prometheus or a person."""
+"""`kvctl metrics`: print or serve node metrics, a Grafana dashboard or alerting rules."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ _FIRST = (
     "kvctl_conflicts",
     "kvctl_resident_bytes",
 )
-"""What people look at first; the others follow."""
+"""The metrics whose panels come first in the Grafana dashboard."""
 _UNITS = {"bytes": "bytes", "seconds": "s", "ratio": "percentunit"}
 _RATES = {"bytes": "Bps", "seconds": "percentunit"}
-"""Of what is counted; processor seconds per second are a part of a processor."""
+"""Grafana units for counter rates. CPU seconds per second is a fraction of one core."""
 
 
 @command("metrics")
@@ -72,7 +72,7 @@ def _collect(run: Invocation, cluster: Cluster, form: TextFormat, patience_s: fl
 
 
 def _serve(run: Invocation, address: str) -> None:
-    """Until interrupted. A cluster that is stopped meanwhile has nodes that are down."""
+    """Serve metrics until interrupted. If the cluster stops, its nodes are reported as down."""
     host, port = parse_address(address)
     cluster = run.cluster()
     allow_connections(CONNECTIONS_MAX, client_files(len(cluster.nodes)))
@@ -88,33 +88,35 @@ def _serve(run: Invocation, address: str) -> None:
             f"cannot listen on {host}:{port}: {error.strerror}", hint="choose another port"
         ) from error
     with server:
-        shown = f"[{host}]" if ":" in host else host
-        url = f"http://{shown}:{server.server_address[1]}/metrics"
+        url_host = f"[{host}]" if ":" in host else host
+        url = f"http://{url_host}:{server.server_address[1]}/metrics"
         run.out.note(f"serving metrics at {url}; press Ctrl-C to stop")
         server.serve_forever(poll_interval=0.1)
 
 
 def grafana_dashboard() -> str:
-    """A dashboard to import, in JSON: a panel for each metric, with its description."""
+    """Return an importable Grafana dashboard as JSON, with one panel per metric."""
     dashboard = json.loads((_FILES / "grafana.json").read_bytes())
     panels = dashboard["panels"]
     [state] = panels
-    known = {name: (about, False) for name, (_, about) in CLUSTER_METRICS.items()}
-    known |= {one.name: (one.help, one.kind == COUNTER) for one in NODE_METRICS}
-    del known["kvctl_node_state"]
-    for name in dict.fromkeys((*_FIRST, *known)):
-        about, counts = known[name]
-        what, chosen = name.rpartition("_")[2], '{cluster=~"$cluster"}'
+    definitions = {name: (description, False) for name, (_, description) in CLUSTER_METRICS.items()}
+    definitions |= {metric.name: (metric.help, metric.kind == COUNTER) for metric in NODE_METRICS}
+    del definitions["kvctl_node_state"]
+    for name in dict.fromkeys((*_FIRST, *definitions)):
+        description, is_counter = definitions[name]
+        suffix, selector = name.rpartition("_")[2], '{cluster=~"$cluster"}'
         row, column = divmod(len(panels), 3)
         target = {
-            "expr": f"rate({name}_total{chosen}[$__rate_interval])" if counts else name + chosen,
+            "expr": f"rate({name}_total{selector}[$__rate_interval])"
+            if is_counter
+            else name + selector,
             "legendFormat": "{{node}} {{peer}} {{socket}} {{reason}} {{parameter}}",
         }
-        unit = _RATES.get(what, "ops") if counts else _UNITS.get(what, "short")
+        unit = _RATES.get(suffix, "ops") if is_counter else _UNITS.get(suffix, "short")
         panel = {
             "id": len(panels) + 1,
             "title": name.removeprefix("kvctl_").replace("_", " "),
-            "description": about,
+            "description": description,
             "gridPos": {**state["gridPos"], "x": column * 8, "y": row * 7},
             "fieldConfig": {"defaults": {"unit": unit}, "overrides": []},
             "targets": [{**state["targets"][0], **target}],

@@ -1,4 +1,4 @@
-"""The members of a cluster: what changes among them."""
+"""`kvctl node`: membership changes, such as bootstrap, decommission and replacement."""
 
 from __future__ import annotations
 
@@ -56,11 +56,13 @@ _GOES_ON = (
     "before reads switch to the new replicas",
 )
 Wish = Callable[[ClusterConfig], WantedChange]
-"""What is to change, for the members there are: another change may come first."""
+"""A function that builds a change request from the current configuration. It may be called again if
+a concurrent change alters the membership first.
+"""
 
 
 class Steps(Struct, frozen=True):
-    """How far a change goes."""
+    """Options that control whether a membership change is previewed, applied and awaited."""
 
     plan: Annotated[bool, "Show the plan and its version without applying it."] = False
     commit: Annotated[
@@ -87,7 +89,7 @@ def changes(
       kvctl node changes --watch    follow the change until it completes
     """
     members = run.cluster().members
-    run.out.goes_on = not watch  # the exit code is what was asked for
+    run.out.goes_on = not watch  # The exit code is the result.
     while True:
         document = members.changes()
         run.out.result(document, _changes_table(document), document.blocked_by)
@@ -101,14 +103,18 @@ def changes(
 
 
 def _changes_table(document: ChangesDocument) -> Table:
-    """A row for each node that still lacks something, or is waited for."""
-    left = {one.node: one.keys_left for one in document.nodes}
-    whys: dict[str, list[str]] = {name: [] for name in left}
-    for one in document.blocked_by:
-        whys.setdefault(one.node, []).append(one.why)
+    """Return a table of the nodes that are still receiving data or are blocking the change."""
+    keys_left = {entry.node: entry.keys_left for entry in document.nodes}
+    reasons: dict[str, list[str]] = {name: [] for name in keys_left}
+    for entry in document.blocked_by:
+        reasons.setdefault(entry.node, []).append(entry.why)
     rows = [
-        (name, "-" if left.get(name) is None else str(left[name]), "; ".join(why))
-        for name, why in whys.items()
+        (
+            name,
+            "-" if keys_left.get(name) is None else str(keys_left[name]),
+            "; ".join(node_reasons),
+        )
+        for name, node_reasons in reasons.items()
     ]
     title = f"topology epoch {document.epoch} ({document.phase})"
     if document.eta_ms:
@@ -152,10 +158,10 @@ def add(
         )
     members = run.cluster().members
     if not steps.plan and set(names) & set(members.config.names):
-        members.resume()  # a command that was killed may have left a server that is no member
+        members.resume()  # A killed command may have left a running node that is not a member.
     return _carry_out(
         run,
-        lambda now: joining(now, names, count=count, capacity=capacity, zone=zone, dc=dc),
+        lambda config: joining(config, names, count=count, capacity=capacity, zone=zone, dc=dc),
         steps,
     )
 
@@ -181,7 +187,9 @@ def rm(
       kvctl node rm n4 n5 --plan    preview ownership and data movement
       kvctl node rm n4 --lost       force-remove it and rebuild from other replicas
     """
-    return _carry_out(run, lambda now: leaving(now, nodes, gives_up=lost, by_force=force), steps)
+    return _carry_out(
+        run, lambda config: leaving(config, nodes, gives_up=lost, by_force=force), steps
+    )
 
 
 @command("replace", goes_on=True)
@@ -197,7 +205,9 @@ def replace(
       kvctl node replace n2           move the data on n2 to a new node
       kvctl node replace n2 --lost    n2 is gone: bootstrap from the other replicas
     """
-    return _carry_out(run, lambda now: replacing(now, node, gives_up=lost, by_force=force), steps)
+    return _carry_out(
+        run, lambda config: replacing(config, node, gives_up=lost, by_force=force), steps
+    )
 
 
 @command("set", goes_on=True)
@@ -211,7 +221,7 @@ def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: Steps) -> Ex
       kvctl node set n1 --capacity 2 --plan    preview ownership and data movement
       kvctl node set n1 --capacity 2           rebalance and wait for completion
     """
-    return _carry_out(run, lambda now: reweighing(now, {node: capacity}), steps)
+    return _carry_out(run, lambda config: reweighing(config, {node: capacity}), steps)
 
 
 @command("cancel", goes_on=True)
@@ -230,12 +240,12 @@ def cancel(run: Invocation) -> None:
 
 
 def _carry_out(run: Invocation, wish: Wish, steps: Steps) -> ExitCode:
-    """Plan a change, begin it, and wait for its end, as far as it is asked for."""
+    """Plan, start and wait for a membership change, stopping earlier if `options` says so."""
     members = run.cluster().members
-    wanted = wish(members.config)
-    cost = members.cost(wanted) if wanted.gives_up else None
+    change = wish(members.config)
+    cost = members.cost(change) if change.gives_up else None
     if cost is not None:
-        if cost.running and not wanted.by_force:
+        if cost.running and not change.by_force:
             raise AlreadyRunningError(
                 cost.needless("--lost"),
                 hint="omit --lost to decommission normally, or add --force to force-remove anyway",
@@ -243,7 +253,7 @@ def _carry_out(run: Invocation, wish: Wish, steps: Steps) -> ExitCode:
         for sentence in cost.warnings():
             run.out.warn(sentence)
     if steps.plan:
-        planned = members.plan(wanted)
+        planned = members.plan(change)
         _show_plan(run, planned, members.config.quorum, cost, run.out.result)
         if not run.out.is_json:
             run.out.note(f"plan version: {planned.version}")
@@ -252,7 +262,7 @@ def _carry_out(run: Invocation, wish: Wish, steps: Steps) -> ExitCode:
                 "plan expires if the topology changes"
             )
         return ExitCode.DONE
-    if cost is not None and cost.partitions and not _is_sure(run, wanted, steps):
+    if cost is not None and cost.partitions and not _is_sure(run, change, steps):
         run.out.note("canceled; no changes were made")
         return ExitCode.NO
     with ended_like_interrupts():
@@ -261,9 +271,10 @@ def _carry_out(run: Invocation, wish: Wish, steps: Steps) -> ExitCode:
 
 
 def _is_sure(run: Invocation, wanted: WantedChange, steps: Steps) -> bool:
-    """Whether a person agrees that data is lost. A script has to say `--force`.
+    """Return True if the user accepts the data loss, prompting for it on a terminal.
 
-    Raises `ContradictionError` if it does not.
+    Without a prompt, raises `ContradictionError` unless `--force` was given or the change adds a
+    replacement node.
     """
     if steps.commit is None and run.out.is_terminal and sys.stdin.isatty():
         run.out.warn(
@@ -281,11 +292,11 @@ def _is_sure(run: Invocation, wanted: WantedChange, steps: Steps) -> bool:
 
 def _begin(run: Invocation, members: Members, wish: Wish, steps: Steps, cost: Cost | None) -> None:
     before = members.config.quorum
-    begun = None
-    while begun is None:
-        wanted = wish(members.config)  # finds other names, or refuses one that was given
+    plan = None
+    while plan is None:
+        change = wish(members.config)  # Picks unused names, or rejects an explicit name in use.
         try:
-            begun = members.begin(wanted, version=steps.commit, timeout_s=run.wait_timeout_s)
+            plan = members.begin(change, version=steps.commit, timeout_s=run.wait_timeout_s)
         except KeyboardInterrupt:
             run.out.note(
                 "interrupted; run `kvctl node changes` to see whether the change has started"
@@ -293,24 +304,24 @@ def _begin(run: Invocation, members: Members, wish: Wish, steps: Steps, cost: Co
             raise
         except NameTakenError:
             continue
-    _show_plan(run, begun, before, cost, run.out.done)
-    if not begun.alters:
+    _show_plan(run, plan, before, cost, run.out.done)
+    if not plan.alters:
         run.out.note("nothing to do: the cluster already has the requested topology")
         return
-    new, old = ", ".join(one.name for one in wanted.joining), ", ".join(wanted.leaving)
+    new, old = ", ".join(node.name for node in change.joining), ", ".join(change.leaving)
     if new and old:
         run.out.note(f"replacing {old} with {new}")
     elif new or old:
         run.out.note(f"adding {new}" if new else f"removing {old}")
     if steps.no_wait:
-        members.leave_going(wanted)
+        members.leave_going(change)
         return
-    told = {"stable", "between"}
+    reported_phases = {"stable", "between"}
     try:
         timeout_s = run.options.timeout or MOVE_TIMEOUT_S
-        for document in members.follow(wanted, begun, timeout_s=timeout_s):
-            if document.phase not in told:
-                told.add(document.phase)
+        for document in members.follow(change, plan, timeout_s=timeout_s):
+            if document.phase not in reported_phases:
+                reported_phases.add(document.phase)
                 run.out.note(_PHASES[document.phase])
     except KeyboardInterrupt:
         for line in _GOES_ON:
@@ -326,7 +337,9 @@ def _show_plan(
     cost: Cost | None,
     show: Callable[[Document, Table], None],
 ) -> None:
-    rows = [(name, f"{one.before:.1%}", f"{one.after:.1%}") for name, one in plan.shares.items()]
+    rows = [
+        (name, f"{share.before:.1%}", f"{share.after:.1%}") for name, share in plan.shares.items()
+    ]
     title = f"{counted(plan.moves, 'virtual node')} to move (about {counted(plan.keys, 'key')})"
     if run.out.format is OutputFormat.PLAIN:
         run.out.note(title)

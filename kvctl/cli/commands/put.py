@@ -1,6 +1,6 @@
-"""One key written: put, and del, which is a write of its own.
+"""`kvctl put` and `del`: write a value or a tombstone for one key.
 
-`put KEY -` reads the value's bytes unchanged.
+`put KEY -` reads the value from stdin as raw bytes.
 """
 
 from __future__ import annotations
@@ -67,8 +67,11 @@ def put(
 
 
 def _read_stdin(run: Invocation) -> bytes:
-    """The value on standard input. Raises `TooLargeError`, without reading what is over the limit,
-    and `OSError`."""
+    """Read the value from stdin.
+
+    Raises `TooLargeError` as soon as the input exceeds the size limit, or `OSError` if reading
+    fails.
+    """
     stream = open_stdin("cannot read the value: standard input is a terminal", _HINT_NO_VALUE)
     limit = run.open_cluster()[1].limits.value_bytes_max
     value = stream.read(limit + 1)
@@ -102,8 +105,8 @@ def delete(
     """
     with run.connect(at, w=w) as client:
         result = client.delete(key, context=context, w=w, mode=mode, via=via)
-    is_first = sum(count for _, count in result.version) == 1  # of all writes of the key
-    if context is not None or result.degraded or not is_first:
+    is_first_write = sum(count for _, count in result.version) == 1
+    if context is not None or result.degraded or not is_first_write:
         show_put(run, result, "deleted")
         return
     if run.out.is_json:
@@ -112,7 +115,7 @@ def delete(
         run.out.told(f"key '{result.text}' not found; nothing to delete")
         if hint := hint_for_pattern(result.text):
             run.out.told(f"hint: {hint}")
-    if result.text in run.open_cluster()[1].names:  # `kvctl rm n5` was meant for the node
+    if result.text in run.open_cluster()[1].names:  # `kvctl rm n5` probably meant the node.
         run.out.warn(
             f"{result.text} is a node, but this command only deletes keys",
             hint=f"run `kvctl node rm {result.text}` to remove the node",

@@ -1,4 +1,4 @@
-"""How replicas come together: hints and their handoff, Merkle comparison, repair."""
+"""Replica synchronization commands: `hints`, `handoff`, `merkle` and `repair`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from kvctl.text.plural import counted
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
 KEYS_NAMED = 5
-"""Keys that differ and are named; of the first the whole way to it is told."""
+"""The maximum number of differing keys to explain. Only the first gets its full tree path."""
 _COMPARISON: Columns = {
     "A": "a",
     "B": "b",
@@ -73,8 +73,8 @@ def hints(
     document = replicas.hints() if action is None else replicas.hold_hints(action == "hold")
     _show_hints(run, document, is_asked_for=action is None)
     if action is not None:
-        is_held = "paused hint delivery; run `kvctl hints release` to resume it"
-        run.out.told(is_held if action == "hold" else "resumed hint delivery")
+        paused_note = "paused hint delivery; run `kvctl hints release` to resume it"
+        run.out.told(paused_note if action == "hold" else "resumed hint delivery")
     if explain:
         run.out.explain(explain_hints(document))
     if document.silent:
@@ -99,23 +99,24 @@ def handoff(
       kvctl handoff
       kvctl handoff n4
     """
-    left = run.cluster().replicas.push_hints(*nodes, timeout_s=run.wait_timeout_s)
-    _show_hints(run, left, is_asked_for=False)
-    if left.silent:
+    remaining = run.cluster().replicas.push_hints(*nodes, timeout_s=run.wait_timeout_s)
+    _show_hints(run, remaining, is_asked_for=False)
+    if remaining.silent:
         run.out.warn(
-            f"no response from {', '.join(left.silent)}; any hints stored there were not delivered"
+            f"no response from {', '.join(remaining.silent)}; "
+            "any hints stored there were not delivered"
         )
-    if left.queues:
-        words = "; ".join(
-            f"{one.count} from {one.holder} to {one.target}{' (held)' if one.held else ''}"
-            for one in left.queues
+    if remaining.queues:
+        summary = "; ".join(
+            f"{queue.count} from {queue.holder} to {queue.target}{' (held)' if queue.held else ''}"
+            for queue in remaining.queues
         )
         run.out.warn(
-            f"undelivered hints: {words}",
+            f"undelivered hints: {summary}",
             hint="run `kvctl gossip` to find unreachable nodes, "
             "or `kvctl hints release` if delivery is paused",
         )
-    return ExitCode.NO if left.queues or left.silent else ExitCode.DONE
+    return ExitCode.NO if remaining.queues or remaining.silent else ExitCode.DONE
 
 
 def _show_hints(run: Invocation, document: HintsDocument, *, is_asked_for: bool) -> None:
@@ -151,7 +152,7 @@ def merkle(
     """
     cluster = run.cluster()
     row = cluster.replicas.compare(one, other, partition, timeout_s=run.wait_timeout_s)
-    run.out.goes_on = check  # the exit code is what was asked for
+    run.out.goes_on = check  # The exit code is the result.
     rows = [] if row is None else [row]
     run.out.result(row or ComparisonRow(a=one, b=other, state="equal"), _compared(run, rows))
     if row is None:
@@ -190,7 +191,7 @@ def repair(
     shown: list[ComparisonRow] = []
 
     def show_progress(progress: Rows) -> None:
-        """On a terminal the table again; elsewhere a line for each pair that got further."""
+        """Redraw the table or, in other formats, print a line for each pair that changed."""
         rows = list(progress.values())
         changed = [row for row in rows if row not in shown]
         shown[:] = rows
@@ -215,7 +216,10 @@ def repair(
 
 
 def _compared(run: Invocation, rows: Iterable[ComparisonRow]) -> Table:
-    """The pairs as a table; on a terminal, which is narrow, without a level that is the last."""
+    """Return a table with one row per pair of nodes.
+
+    To save width, the `table` format omits the LEVEL column unless an exchange is unfinished.
+    """
     rows, columns = list(rows), dict(_COMPARISON)
     if run.out.format is OutputFormat.TABLE and all(row.level in ("", "done") for row in rows):
         del columns["LEVEL"]
@@ -230,15 +234,18 @@ def _warn_of_interrupted(run: Invocation, rows: Iterable[ComparisonRow]) -> Exit
 
 
 def explain_way(nodes: NodeCommands, pair: Pair, partition: int | None) -> Iterator[str]:
-    """The way to the first key that differs, and the next ones. Nothing if none does any more."""
+    """Explain the tree path to the first differing key, and the clocks of the first few keys.
+
+    Yield nothing if the nodes have converged in the meantime.
+    """
     start = TreePosition(pair)
     if partition is not None:
         start = TreePosition(pair, Level.LEAVES, partition)
     found = list(islice(_differing(nodes, start), KEYS_NAMED + 1))
-    for at, (place, key) in enumerate(found[:KEYS_NAMED]):
+    for index, (position, key) in enumerate(found[:KEYS_NAMED]):
         name = one_line(key.key.encode())
-        if at == 0:
-            steps = " > ".join([*place.path, f"key {name}"])
+        if index == 0:
+            steps = " > ".join([*position.path, f"key {name}"])
             yield f"The comparison found {name} by following the hashes that differ: {steps}."
         for node, clock in zip(pair, key.clocks, strict=True):
             if clock:
@@ -250,10 +257,10 @@ def explain_way(nodes: NodeCommands, pair: Pair, partition: int | None) -> Itera
 
 
 def _differing(nodes: NodeCommands, place: TreePosition) -> Iterator[tuple[TreePosition, KeySeen]]:
-    """Keys that differ below a place in the tree, and the leaves they are in."""
-    seen = look_into(nodes, place)  # a problem was told with the comparison itself
-    yield from ((place, key) for key in seen.keys if not key.is_equal)
-    for child in seen.children:
-        below = place.entered(child.number)
-        if not child.is_equal and below is not None:
-            yield from _differing(nodes, below)
+    """Yield each differing key under a Merkle tree position, together with its leaf."""
+    subtree = look_into(nodes, place)  # The comparison has already reported any errors.
+    yield from ((place, key) for key in subtree.keys if not key.is_equal)
+    for child in subtree.children:
+        child_position = place.entered(child.number)
+        if not child.is_equal and child_position is not None:
+            yield from _differing(nodes, child_position)

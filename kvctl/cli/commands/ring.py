@@ -1,7 +1,7 @@
-"""Ownership: the ring as a whole, and the preference list of a key.
+"""`kvctl ring` and `where`: show ring ownership and the preference list of a key.
 
-The map comes from a running node, since only nodes know the current epoch. If no node runs, it is
-computed from the configuration, as the nodes do.
+The ring is fetched from a running node, since only the nodes know the current epoch. If no node is
+running, the ring is computed from the configuration in the same way that the nodes compute it.
 """
 
 from __future__ import annotations
@@ -76,40 +76,45 @@ def where(
     config, partition_map, is_served = _current_map(run)
     unreachable = nodes_meant(nodes_by_center(config), without)
     check_names(partition_map.members, unreachable)
-    centers = config.centers
-    places = [place_document(partition_map, key, centers, unreachable) for key in keys]
+    dc_by_node = config.centers
+    placements = [place_document(partition_map, key, dc_by_node, unreachable) for key in keys]
     is_table = run.out.format is OutputFormat.TABLE
     columns: Columns = {
-        "KEY": lambda place: one_line(place.key.encode()),
+        "KEY": lambda placement: one_line(placement.key.encode()),
         ">RANGE": "partition",
         "REPLICAS": _owners,
-        "FALLBACKS": lambda place: ",".join(place.fallbacks),
+        "FALLBACKS": lambda placement: ",".join(placement.fallbacks),
     }
     if unreachable:
-        between = ", " if is_table else ","
+        separator = ", " if is_table else ","
         title = f"WITHOUT {','.join(unreachable)}"
-        columns = {**columns, title: lambda place: between.join(map(_filled, place.slots))}
+        columns = {
+            **columns,
+            title: lambda placement: separator.join(map(_filled, placement.slots)),
+        }
     if run.out.is_json:
-        for place in places:
-            run.out.json_line(place)
+        for placement in placements:
+            run.out.json_line(placement)
     else:
-        run.out.result(places[0], Table.of(places, columns))
+        run.out.result(placements[0], Table.of(placements, columns))
     if is_served and is_table and not run.out.quiet:
-        _tell_away(run, {owner for place in places for owner in place.primaries})
+        _tell_away(run, {replica for placement in placements for replica in placement.primaries})
     if explain:
-        level = config.level if centers else ""
+        level = config.level if dc_by_node else ""
         for key in keys:
             run.out.explain(explain_place(partition_map, key, config.quorum, level))
 
 
 def _tell_away(run: Invocation, owners: set[str]) -> None:
-    """Which owners do not answer now. The map says nothing of it: they own the key all the same."""
+    """Note which replicas are not responding. The ring lists them regardless of liveness."""
     with run.cluster().asking() as nodes:
-        away = sorted(owners.intersection(nodes.silent(nodes.ask_all(GOSSIP, NoArguments()))))
-    if away:
-        command = f"kvctl where KEY --without {','.join(away)}"
+        unreachable = sorted(
+            owners.intersection(nodes.silent(nodes.ask_all(GOSSIP, NoArguments())))
+        )
+    if unreachable:
+        command = f"kvctl where KEY --without {','.join(unreachable)}"
         run.out.told(
-            f"no response from {', '.join(away)}; run `{command}` to see the fallback nodes"
+            f"no response from {', '.join(unreachable)}; run `{command}` to see the fallback nodes"
         )
 
 
@@ -126,13 +131,13 @@ def _filled(slot: SlotDocument) -> str:
 
 
 def _current_map(run: Invocation) -> tuple[ClusterConfig, PartitionMap, bool]:
-    """The map a running node uses, or the one the configuration leads to; and whether one runs."""
+    """Return the configuration, the ring, and whether the ring came from a running node."""
     config = run.open_cluster()[1]
     try:
         with run.connect() as client:
             return config, client.describe().ring, True
     except (ClusterUnreachableError, UnavailableError):
         if config.members_changed:
-            raise  # only the nodes know who owns what
+            raise  # After a membership change, only the nodes know the ring.
         run.out.note("no nodes are responding; the ring was computed from the configuration")
     return config, founding_map(config).ring, False

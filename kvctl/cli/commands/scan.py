@@ -1,4 +1,4 @@
-"""`kvctl scan`: all keys in turn, or those that begin alike."""
+"""`kvctl scan`: list all keys, or those with a given prefix."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from kvctl.terminal.output import one_line
 from kvctl.text.plural import counted
 
 _CONFLICTS_NAMED = 10
-"""Keys with siblings that a scan warns of one by one; then it only counts them."""
+"""The maximum number of conflicting keys to warn about individually. The rest are only counted."""
 
 
 @command("scan")
@@ -56,9 +56,9 @@ def scan(
     run.out.end_items()
     run.out.note_shortened()
     if not found:
-        shown = prefix.decode(errors="replace")
-        none = "no reachable keys found" if gaps else "no keys found"
-        run.out.told(f"{none} with prefix '{shown}'" if prefix else none)
+        prefix_text = prefix.decode(errors="replace")
+        message = "no reachable keys found" if gaps else "no keys found"
+        run.out.told(f"{message} with prefix '{prefix_text}'" if prefix else message)
     if conflicts:
         keys = counted(conflicts, "key has", "keys have")
         raise ConflictError(

@@ -1,6 +1,6 @@
-"""`kvctl schema`: the shape of all JSON output, and of a check's history, made from their Structs.
+"""`kvctl schema`: JSON Schemas for all command output and for `check` histories.
 
-The texts below the fields of a Struct become descriptions.
+The schemas are generated from the Structs, and field docstrings become descriptions.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from kvctl.check.history.operation import HistoryLine
 from kvctl.cli.context import Invocation, command
 from kvctl.cluster.monitoring.models import ClusterSummary, DoctorFinding
 from kvctl.cluster.state.autoscale import AutoscaleDocument
-from kvctl.demos.runner import Result as Play
+from kvctl.demos.runner import Result as DemoResult
 from kvctl.schemas import cluster, data, faults, lab, replication, reports, settings
 from kvctl.schemas.base import Document, fields_of
 from kvctl.terminal.output import Table
@@ -25,7 +25,7 @@ from kvctl_node.protocol.admin_messages import ComparisonRow
 
 
 def structs_within(types: Iterable[type]) -> list[type[msgspec.Struct]]:
-    """The Structs among some types, and those that their fields contain."""
+    """Return the Structs among `types`, including those nested in their fields."""
     found: dict[type[msgspec.Struct], None] = {}
     pending: list[Any] = list(multi_type_info(types))
     while pending:
@@ -80,7 +80,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "config-set": (settings.QuorumChange,),
     "config-show": (ClusterConfig,),
     "conflicts": (data.ConflictDocument,),
-    "demo": (Play,),
+    "demo": (DemoResult,),
     "demos": (reports.DemosDocument,),
     "doctor": (FindingsDocument,),
     "down": (cluster.DownDocument,),
@@ -121,18 +121,18 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "why": (data.StoryDocument,),
     "where": (cluster.PlaceDocument,),
 }
-"""Name, as `kvctl schema` takes it → the types a document of it may have."""
+"""The possible document types for each schema name that `kvctl schema` accepts."""
 
 
 def schema_of(name: str) -> dict[str, Any]:
-    """The JSON Schema of a document. Raises `InvalidRequestError` if there is none of that name."""
-    types = SCHEMAS.get(name.replace(" ", "-"))  # `node changes` is how the command is called
+    """Return the named JSON Schema. Raises `InvalidRequestError` if the name is unknown."""
+    types = SCHEMAS.get(name.replace(" ", "-"))  # Accept command names like `node changes`.
     if types is None:
         raise InvalidRequestError(
             f"unknown schema {name!r}", hint=f"use one of: {', '.join(sorted(SCHEMAS))}"
         )
-    forms, definitions = msgspec.json.schema_components(types, ref_template="#/$defs/{name}")
-    structs = {one.__name__: one for one in structs_within(types)}
+    variants, definitions = msgspec.json.schema_components(types, ref_template="#/$defs/{name}")
+    structs = {cls.__name__: cls for cls in structs_within(types)}
     for title, definition in definitions.items():
         struct = structs.get(title)
         if struct is not None:
@@ -140,14 +140,13 @@ def schema_of(name: str) -> dict[str, Any]:
             if struct.__struct_config__.omit_defaults:
                 continue
         _require_all(definition)
-    whole = forms[0] if len(forms) == 1 else {"anyOf": list(forms)}
+    root = variants[0] if len(variants) == 1 else {"anyOf": list(variants)}
     title = f"kvctl {name.replace(' ', '-')}"
-    return {"$schema": DIALECT, "title": title, **whole, "$defs": definitions}
+    return {"$schema": DIALECT, "title": title, **root, "$defs": definitions}
 
 
 def _require_all(definition: dict[str, Any]) -> None:
-    """Mark all fields as required. msgspec leaves out those with a default, but commands print
-    them."""
+    """Mark fields with defaults as required, because commands always print them."""
     fields = definition.get("properties", {})
     with_default = [name for name, field in fields.items() if "default" in field]
     if with_default:
@@ -177,4 +176,6 @@ def schema(
         run.out.content(msgspec.json.format(msgspec.json.encode(schema_of(name))) + b"\n")
         return
     names = sorted(SCHEMAS)
-    run.out.result(SchemasDocument(names), Table(("SCHEMA",), [(one,) for one in names]))
+    run.out.result(
+        SchemasDocument(names), Table(("SCHEMA",), [(schema_name,) for schema_name in names])
+    )

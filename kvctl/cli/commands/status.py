@@ -1,4 +1,4 @@
-"""The state of a cluster: facts about processes, sockets and answers, never beliefs."""
+"""`kvctl status`: the health check, based on processes and responses rather than gossip."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _DEAD = {
     "gateway": "the Redis gateway has died; run `kvctl up` to restart it",
     "autoscale": "autoscaling is enabled but the autoscaler has died; run `kvctl up` to restart it",
 }
-"""A process that should run beside the nodes → what to say if it does not."""
+"""The note to print for each sidecar process that should be running but is not."""
 
 
 @command("status")
@@ -41,7 +41,7 @@ def status(
       kvctl status --check && deploy                  deploy only if all nodes are up
       kvctl status -o json | jq -r '.nodes[].state'   node states for a script
     """
-    run.out.goes_on = check and not watch  # the exit code is what was asked for
+    run.out.goes_on = check and not watch  # The exit code is the result.
     cluster = run.cluster()
     while True:
         status = cluster.status(timeout_s=run.options.timeout or STATUS_TIMEOUT_S)
@@ -71,7 +71,7 @@ def _show(run: Invocation, status: ClusterStatus) -> None:
         ">KEYS": "keys",
         ">HINTS": "hints",
         ">CONFL": "conflicts",
-        # A terminal is narrow: there, reasons, which are sentences, go below the table.
+        # Reasons are too long for a terminal column, so they are printed below the table.
         **({} if is_table else {"REASON": "reason"}),
     }
     run.out.result(StatusDocument.from_report(status), Table.of(status.nodes, columns, title))

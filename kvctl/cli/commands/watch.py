@@ -1,14 +1,16 @@
-"""`kvctl watch`: keys as they change, from the events of all nodes.
+"""`kvctl watch`: stream key changes from the event logs of all nodes.
 
-A node writes the event of a put before it answers the client. So whoever follows the events of all
-nodes sees every acknowledged write. Under heavy load the nodes record only a sample, unless
+A node logs a put's event before it responds to the client, so following every node's events reveals
+every acknowledged write. Under heavy load the nodes record only a sample, unless
 `limits.writes_told_per_s` is 0, and count the rest in `writes_skipped` events.
 
-    n1:3:512,n2:3:498,n3:4:77        a position: the last event of each node (generation, number)
+A position identifies the last event read from each node, as node:generation:sequence:
 
-Events are numbered without a gap. So a watch that goes on from a position knows whether everything
-since then is still there, and does not go on if it is not. The events of a node that leaves go with
-it: a watch that is running has read them by then, and names the node no longer.
+    n1:3:512,n2:3:498,n3:4:77
+
+Sequence numbers have no gaps, so a watch that resumes from a position can detect missing events,
+and fails if it does. A node's events are deleted when it leaves the cluster. A running watch has
+read them by then, and drops the node from its position.
 """
 
 from __future__ import annotations
@@ -81,22 +83,22 @@ def watch(
         run.out.note(f"writes are sampled under heavy load; {_RECORD_ALL}")
     run.note_if_stopped()
     feed = ChangeFeed(directory, None if after is None else parse_position(after))
-    wanted = prefix.decode("utf-8", "replace")
+    prefix_text = prefix.decode("utf-8", "replace")
     gaps = _MissedWrites(run.out, has_prefix=bool(prefix))
     changes = (
         event
         for event in gaps.counting(feed.events(after_poll=gaps.warn_if_due))
-        if event.kind == "key_written" and str(event.fields.get("key")).startswith(wanted)
+        if event.kind == "key_written" and str(event.fields.get("key")).startswith(prefix_text)
     )
     with closing(feed), closing(gaps), run.connect() as client:
         for event in islice(changes, limit):
-            found = None if keys_only else _read(run, client, str(event.fields["key"]))
-            _show(run, event, found, feed.position, gaps.take())
+            current = None if keys_only else _read(run, client, str(event.fields["key"]))
+            _show(run, event, current, feed.position, gaps.take())
     run.out.end_items()
 
 
 class _MissedWrites:
-    """Count the writes that the nodes skipped, for stderr and for the next record."""
+    """A counter of skipped writes, reported on stderr and in the next output record."""
 
     def __init__(self, out: Output, *, has_prefix: bool) -> None:
         self._out = out
@@ -134,7 +136,7 @@ class _MissedWrites:
 
 
 def _read(run: Invocation, client: Client, key: str) -> GetResult | None:
-    """What is there now; None, and a warning, if that cannot be read. The watch goes on."""
+    """Read the key's current value. On failure, warn and return None so the watch continues."""
     try:
         return client.get(key)
     except StoreError as error:
@@ -154,39 +156,40 @@ def _show(
         "op": op,
         "dot": dot,
         "sure": event.fields.get("sure", True),
-        "now": None if found is None else [one.to_json() for one in siblings],
+        "now": None if found is None else [sibling.to_json() for sibling in siblings],
         "position": position,
         "missed": missed,
     }
-    shown = "\t".join(one_line(one.value) for one in siblings if one.value is not None)
+    values = "\t".join(one_line(sibling.value) for sibling in siblings if sibling.value is not None)
     if op == "del":
-        shown = ""  # what is there now was written later
-    elif run.out.is_terminal and found and dot not in [[*one.dot] for one in siblings]:
-        shown = "(already overwritten)"
-    run.out.item(document, f"{op}\t{one_line(str(key).encode())}\t{shown}")
+        values = ""  # Any current value was written after this delete.
+    elif run.out.is_terminal and found and dot not in [[*sibling.dot] for sibling in siblings]:
+        values = "(already overwritten)"
+    run.out.item(document, f"{op}\t{one_line(str(key).encode())}\t{values}")
 
 
 def parse_position(text: str) -> dict[str, EventPosition]:
-    """Node → its last event that was seen. Raises `InvalidRequestError`."""
-    places = {}
+    """Parse a position into the last event seen per node, or raise `InvalidRequestError`."""
+    positions = {}
     for part in text.split(","):
-        found = _POSITION.fullmatch(part)
-        if found is None:
+        match = _POSITION.fullmatch(part)
+        if match is None:
             raise InvalidRequestError(
                 f"invalid watch position {part[:100]!r}",
                 hint="use the `position` field printed by `kvctl watch -o jsonl`",
             )
-        places[found[1]] = EventPosition(int(found[2]), int(found[3]))
-    return places
+        positions[match[1]] = EventPosition(int(match[2]), int(match[3]))
+    return positions
 
 
 class ChangeFeed:
-    """The events of all nodes, from a position or from now on."""
+    """A merged stream of all nodes' events, starting from a saved position or from now."""
 
     def __init__(self, directory: ClusterDirectory, after: dict[str, EventPosition] | None) -> None:
-        """`after`: nodes that are not named are new since then; None: nothing is told that was.
+        """Open the feed at `after`, or at the end of the logs if `after` is None.
 
-        Raises `MissedChangesError` if a node has left that is named, or lacks the event.
+        Nodes that are absent from `after` are treated as new and read from the start. Raises
+        `MissedChangesError` if a node in `after` has left the cluster or lacks the given event.
         """
         self._places = dict(after or {})
         self._nodes = NodeFiles(directory, EVENT_FILE)
@@ -197,34 +200,36 @@ class ChangeFeed:
                 hint=_READ_ALL,
             )
         self._unread = {name: file.new_lines() for name, file in self._nodes.by_name.items()}
-        """What comes behind the place, in the files that there were at the beginning."""
+        """The lines after the starting position, in the files that existed when the feed opened."""
         for name, lines in self._unread.items():
             if after is None:
-                for place, _ in _events_in(lines):
-                    self._places[name] = place
+                for position, _ in _events_in(lines):
+                    self._places[name] = position
             elif name in after:
                 _read_up_to(after[name], name, lines)
 
     @property
     def position(self) -> str:
-        """After the last event that was taken."""
-        return ",".join(f"{name}:{one[0]}:{one[1]}" for name, one in sorted(self._places.items()))
+        """The position of the last event yielded, in the format that `--after` accepts."""
+        return ",".join(
+            f"{name}:{last[0]}:{last[1]}" for name, last in sorted(self._places.items())
+        )
 
     def events(self, after_poll: Callable[[], None] = lambda: None) -> Iterator[NodeEvent]:
-        """Each once, merged by time as far as they are there; waits for more, while somebody reads.
+        """Yield each event once, and keep polling for more until stdout is closed.
 
-        `after_poll` is called whenever the available events have been yielded. Raises
-        `MissedChangesError` if some are gone already.
+        The events of each poll are merged by timestamp, and `after_poll` is called once they have
+        been yielded. Raises `MissedChangesError` if events were deleted before they could be read.
         """
         while True:
-            left = tuple(self._nodes.left)
+            departed = tuple(self._nodes.left)
             for event in merge(
                 *(self._new_events(name, file) for name, file in self._nodes.by_name.items()),
                 key=attrgetter("at_ms"),
             ):
                 self._places[event.node] = EventPosition(event.generation, event.seq)
                 yield event
-            for name in left:
+            for name in departed:
                 self._nodes.forget(name)
                 self._places.pop(name, None)
             after_poll()
@@ -232,31 +237,37 @@ class ChangeFeed:
             self._nodes.look_for_nodes()
 
     def close(self) -> None:
-        """Release the files."""
+        """Close the event files."""
         self._nodes.close()
 
     def _new_events(self, name: str, file: RotatedLines) -> Iterator[NodeEvent]:
         last = self._places.get(name)
-        for place, event in _events_in(chain(self._unread.pop(name, ()), file.new_lines())):
-            if last is not None and place not in (last._replace(seq=last.seq + 1), (place[0], 1)):
+        for position, event in _events_in(chain(self._unread.pop(name, ()), file.new_lines())):
+            if last is not None and position not in (
+                last._replace(seq=last.seq + 1),
+                (position[0], 1),
+            ):
                 raise _are_gone(name)
-            last = place
+            last = position
             yield event
 
 
 def _events_in(lines: Iterable[bytes]) -> Iterator[tuple[EventPosition, NodeEvent]]:
     for line in lines:
         event = read_event(line)
-        if event is not None:  # torn by a full disk; the next one shows that it is missing
+        if event is not None:  # A full disk can truncate a line; the next event reveals the gap.
             yield EventPosition(event.generation, event.seq), event
 
 
 def _read_up_to(wanted: EventPosition, name: str, lines: Iterable[bytes]) -> None:
-    """Raises `MissedChangesError` if the event is not there: what follows it may be gone, too."""
-    for place, _ in _events_in(lines):
-        if place > wanted:
+    """Consume lines up to and including the `target` event.
+
+    Raises `MissedChangesError` if that event is missing, since later events may be missing too.
+    """
+    for position, _ in _events_in(lines):
+        if position > wanted:
             raise _are_gone(name)
-        if place == wanted:
+        if position == wanted:
             return
     raise MissedChangesError(
         f"the position is ahead of the event log of {name}; it comes from another cluster, or from "

@@ -1,4 +1,4 @@
-"""`kvctl why KEY`: how a key came to be what it is, from the events of all nodes."""
+"""`kvctl why`: reconstruct the write history of a key from the events of all nodes."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ def why(
     check_key(key, config.limits.key_bytes_max)
     text, names = key.decode(), config.names
     events = [event for event in events_told(directory, names) if is_about(event, text)]
-    story = list(told(writes_in(events)))
+    history = list(told(writes_in(events)))
     if run.out.is_json:
-        run.out.json_line(StoryDocument(text, [_document(one) for one in story]))
+        run.out.json_line(StoryDocument(text, [_document(entry) for entry in history]))
     elif diagram:
         _draw(run, events, names)
     elif events:
-        _tell(run, key, story, events)
+        _tell(run, key, history, events)
     if not events:
         run.out.note(
             "no events found for this key; it may never have been written, or not recently"
@@ -75,7 +75,7 @@ def _document(one: Told) -> WriteDocument:
 
 
 def _tell(run: Invocation, key: bytes, story: list[Told], events: list[NodeEvent]) -> None:
-    lines = [(one.write.at_ms, sentence_of(one)) for one in story]
+    lines = [(entry.write.at_ms, sentence_of(entry)) for entry in story]
     lines += [(event.at_ms, text) for event in events if (text := other_sentence(event))]
     for at_ms, text in sorted(lines, key=lambda line: line[0]):
         _print_entry(run, clock_time(at_ms), text.split("\n"))
@@ -92,30 +92,34 @@ def _print_entry(run: Invocation, when: str, facts: Iterable[str]) -> None:
 
 
 def _now(run: Invocation, key: bytes) -> Iterator[str]:
-    """What a read finds at the end of the story."""
+    """Read the key and describe its current versions."""
     try:
         with run.connect() as client:
-            found = client.get(key, explain=True)
+            result = client.get(key, explain=True)
     except (ClusterUnreachableError, UnavailableError) as error:
         yield f"The key cannot be read: {error.message}"
         return
-    versions = [f"{name_of(one.dot)} = {run.out.brief(one.value)}" for one in found.siblings]
-    if not found.found and is_tombstone(found):
+    versions = [
+        f"{name_of(sibling.dot)} = {run.out.brief(sibling.value)}" for sibling in result.siblings
+    ]
+    if not result.found and is_tombstone(result):
         yield "The key is deleted; its replicas hold a tombstone."
-    elif not found.found:
+    elif not result.found:
         yield "The key was not found on its replicas."
     elif len(versions) == 1:
         yield f"The key has one version: {versions[0]}"
     else:
         yield f"The key has {len(versions)} siblings: {', '.join(versions)}"
-    if away := (found.explanation or {}).get("unreachable", []):
-        yield f"{listed_with_and(away)} could not be reached and may hold other versions."
+    if unreachable := (result.explanation or {}).get("unreachable", []):
+        yield f"{listed_with_and(unreachable)} could not be reached and may hold other versions."
 
 
 def _draw(run: Invocation, events: list[NodeEvent], names: Sequence[str]) -> None:
-    drawn = []
+    stripped = []
     for event in events:
-        fields = {name: it for name, it in event.fields.items() if name not in ("key", "keys")}
-        drawn.append(replace(event, fields=fields))
-    for line in timeline_text(drawn, names).splitlines():
+        fields = {
+            name: value for name, value in event.fields.items() if name not in ("key", "keys")
+        }
+        stripped.append(replace(event, fields=fields))
+    for line in timeline_text(stripped, names).splitlines():
         run.out.line(one_line(line.encode()) if not run.out.is_terminal else line)

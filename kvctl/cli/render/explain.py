@@ -1,7 +1,7 @@
-"""`--explain`: what a table of the store's insides says, in sentences about this very cluster.
+"""The `--explain` text for commands that show the store's internals.
 
-Each function gets the document that its command prints as JSON. It yields sentences: first what the
-terms mean, then what the figures say about this cluster.
+Most functions take the document that their command prints as JSON. They yield sentences that first
+define the terms and then interpret the numbers for the current cluster.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import hash_of
 
 EXPLAINED_MAX = 3
-"""Keys with siblings that are spoken of one by one."""
+"""The maximum number of conflicting keys to explain individually."""
 _FEW_KEYS = 5
 _LEAF_COST_BYTES_MAX = 3000
-"""What finding one differing leaf takes at most: 32 + 32 + 64 hashes, and its keys."""
+"""The maximum cost of locating one differing leaf: 32 + 32 + 64 hashes plus the leaf's keys."""
 
 
 _QUORUM_AT = {
@@ -37,7 +37,10 @@ _QUORUM_AT = {
 def explain_place(
     ring: PartitionMap, key: bytes, quorum: QuorumConfig, level: str = ""
 ) -> Iterator[str]:
-    """From the key to its owners, step by step. `level`: where there are several data centers."""
+    """Explain step by step how a key maps to its replicas.
+
+    `level` is the consistency level, or "" if the cluster has no named data centers.
+    """
     name, position, partition = key.decode(), hash_of(key)[0], ring.partition_of(key)
     primaries, fallbacks = ring.preference_list(partition)
     others = f", then {', '.join(fallbacks)}" if fallbacks else ""
@@ -66,7 +69,7 @@ def explain_place(
 
 
 def explain_ring(document: RingDocument, n: int) -> Iterator[str]:
-    """What the ring is, and why a node owns so much of it. `n`: owners of each partition."""
+    """Explain the token ring and each node's share of it. `n` is the replication factor."""
     yield (
         "The ring is the space of all key hashes, divided into "
         f"{document.partitions} equal token ranges."
@@ -79,13 +82,14 @@ def explain_ring(document: RingDocument, n: int) -> Iterator[str]:
     )
     yield "The replicas of a range are always on different nodes."
     yield "Each node is assigned replicas in proportion to its capacity (the TARGET column)."
-    most = max(document.owners, key=lambda owner: owner.share - owner.target)
-    if f"{most.share:.2%}" == f"{most.target:.2%}":
+    most_loaded = max(document.owners, key=lambda owner: owner.share - owner.target)
+    if f"{most_loaded.share:.2%}" == f"{most_loaded.target:.2%}":
         yield "No node in this cluster holds more than its target share."
     else:
         yield (
-            f"{most.node} is furthest above its target, with {counted(most.replicas, 'replica')}: "
-            f"{most.share:.2%} instead of {most.target:.2%}."
+            f"{most_loaded.node} is furthest above its target, "
+            f"with {counted(most_loaded.replicas, 'replica')}: "
+            f"{most_loaded.share:.2%} instead of {most_loaded.target:.2%}."
         )
     yield "The FIRST column counts the ranges for which a node heads the preference list."
     yield "Clients contact the first replica by default, but all replicas are equal peers."
@@ -101,10 +105,11 @@ def explain_gossip(
     *,
     uses_fallbacks: bool = True,
 ) -> Iterator[str]:
-    """What suspect and down mean, and of whom it is said. `silent` did not answer just now.
+    """Explain the suspect and down states, and list the nodes that are in them.
 
-    `details`: since when these viewers think so of these members, and why. `uses_fallbacks`:
-    whether fallback nodes can take the place of a replica that is down.
+    `silent` names the nodes that did not respond to this command. `details(members, viewers)`
+    explains when and why the viewers marked those members. `uses_fallbacks` is true if fallback
+    nodes can replace a replica that is down.
     """
     window = format_duration(suspect_after_ms / 1000)
     yield "Each node increments its own heartbeat and gossips the latest heartbeats of its peers."
@@ -113,51 +118,54 @@ def explain_gossip(
     yield f"A peer is suspect if it does not respond or its heartbeat is more than {window} old."
     yield f"A peer is down when two nodes have had no heartbeat from it, by any path, for {window}."
     yield "A single broken link is therefore not enough to mark a node down."
-    beliefs = doubts_in(document)
-    for (state, viewers), members in beliefs.items():
+    suspicions = doubts_in(document)
+    for (state, viewers), members in suspicions.items():
         verb = "considers" if len(viewers) == 1 else "consider"
         subjects = listed_with_and(members)
-        told = f"{listed_with_and(viewers)} {verb} {subjects} {state}"
+        statement = f"{listed_with_and(viewers)} {verb} {subjects} {state}"
         if state == "down":
-            yield f"{told}."
+            yield f"{statement}."
             if uses_fallbacks:
                 yield f"Fallback nodes accept writes for {subjects} and store them as hints."
             else:
                 yield f"The remaining replicas store hints for writes missed by {subjects}."
         elif len(viewers) == 1:
-            yield f"Only {told}, and it takes two nodes to mark a peer down."
+            yield f"Only {statement}, and it takes two nodes to mark a peer down."
         else:
-            yield f"{told} because they get no response."
+            yield f"{statement} because they get no response."
             yield (
                 f"A suspect node is marked down once two nodes have had no heartbeat from it for "
                 f"{window} (timing.suspect_after_ms)."
             )
         yield from details(members, viewers)
-    doubted = {member for members in beliefs.values() for member in members}
-    unnoticed = sorted(set(silent) - doubted)
+    suspected = {member for members in suspicions.values() for member in members}
+    unnoticed = sorted(set(silent) - suspected)
     if unnoticed:
         yield f"{listed_with_and(unnoticed)} did not respond to this command."
         yield f"The other nodes have not detected the failure yet, which can take {window}."
-    elif not beliefs:
+    elif not suspicions:
         yield "No node in this cluster considers a peer suspect or down."
 
 
 def doubts_in(document: GossipDocument) -> dict[tuple[str, tuple[str, ...]], list[str]]:
-    """(Suspect or down, who thinks so) → of whom."""
+    """Group the suspect and down members by their state and the nodes that report that state."""
     viewers: dict[tuple[str, str], list[str]] = {}
     for viewer, row in document.views.items():
-        for member, belief in row.items():
-            if belief.state in ("suspect", "down"):
-                viewers.setdefault((belief.state, member), []).append(viewer)
-    doubts: dict[tuple[str, tuple[str, ...]], list[str]] = {}
-    for (state, member), by in sorted(viewers.items()):
-        doubts.setdefault((state, tuple(by)), []).append(member)
-    return doubts
+        for member, liveness in row.items():
+            if liveness.state in ("suspect", "down"):
+                viewers.setdefault((liveness.state, member), []).append(viewer)
+    groups: dict[tuple[str, tuple[str, ...]], list[str]] = {}
+    for (state, member), reporters in sorted(viewers.items()):
+        groups.setdefault((state, tuple(reporters)), []).append(member)
+    return groups
 
 
 def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator[str]:
-    """What siblings are, and which writes made them. `dots`: of the versions, for a few keys;
-    `others`: how many more keys have siblings."""
+    """Explain siblings and identify the writes that created them.
+
+    `dots` has the version identifiers of the first few keys, and `others` is the number of
+    additional keys with siblings.
+    """
     yield "Siblings are concurrent versions of a key: each was written without seeing the others."
     yield (
         "Siblings come from simultaneous writes, writes on both sides of a network partition, or "
@@ -181,7 +189,7 @@ def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator
 
 
 def explain_hints(document: HintsDocument) -> Iterator[str]:
-    """What a hint is, and who waits for whom."""
+    """Explain hinted handoff and describe each pending hint queue."""
     yield "A hint is a write that one node (the holder) stores for an unreachable replica."
     yield "The holder delivers the hint as soon as the replica responds again, and then deletes it."
     for queue in document.queues:
@@ -199,7 +207,7 @@ def explain_hints(document: HintsDocument) -> Iterator[str]:
 
 
 def explain_pairs(rows: Sequence[ComparisonRow]) -> Iterator[str]:
-    """What a comparison by Merkle trees sent, and what it saved."""
+    """Explain what each Merkle tree exchange found, and the traffic it saved over a full copy."""
     yield "A Merkle tree summarizes the data on a node as a hierarchy of hashes."
     yield (
         "Two nodes compare their root hashes, descend only into the branches that differ, and then "
@@ -218,14 +226,17 @@ def explain_pairs(rows: Sequence[ComparisonRow]) -> Iterator[str]:
 
 
 def _is_mostly_hashes(row: ComparisonRow) -> bool:
-    """Whether a few small keys cost a good part of a full copy."""
+    """Return True if finding a few small keys cost more than a tenth of a full copy."""
     few = 0 < row.keys_differing <= _FEW_KEYS
     small = row.bytes <= _LEAF_COST_BYTES_MAX * row.leaves_differing
     return few and small and row.bytes > row.full_copy_bytes / 10
 
 
 def _found(row: ComparisonRow) -> Iterator[str]:
-    """Pairs are repaired at the same time, so one may find mended what it saw differ."""
+    """Describe the differences between a pair of nodes.
+
+    Pairs are repaired concurrently, so another exchange may already have fixed some differences.
+    """
     pair = f"{row.a} and {row.b}"
     leaves = counted(row.leaves_differing, "leaf", "leaves")
     keys = counted(row.keys_differing, "key")
@@ -249,5 +260,5 @@ def _cost(row: ComparisonRow) -> str:
     if row.full_copy_bytes <= row.bytes:
         return f"{sent}; with so little data, a full copy would not have been any larger."
     saved = 1 - row.bytes / row.full_copy_bytes
-    share = f"{saved:.1%}" if saved < 0.999 else "over 99.9%"  # never all of it
+    share = f"{saved:.1%}" if saved < 0.999 else "over 99.9%"  # Never round up to 100%.
     return f"{sent}, {share} less than a full copy ({row.full_copy_bytes:,} bytes)."

@@ -1,4 +1,4 @@
-"""What an injected fault does, in words."""
+"""Human-readable descriptions of injected network faults."""
 
 from __future__ import annotations
 
@@ -13,30 +13,30 @@ LINKS_SHOWN_MAX = 6
 
 
 def links_of(fault: LinkFault) -> str:
-    """`n1<>n2 n1>n3`, shortened."""
-    words = link_words(fault.links)
-    if len(words) > LINKS_SHOWN_MAX:
-        return f"{' '.join(words[:LINKS_SHOWN_MAX])} and {len(words) - LINKS_SHOWN_MAX} more"
-    return " ".join(words)
+    """Format a fault's links as `n1<>n2 n1>n3`, abbreviating long lists."""
+    links = link_words(fault.links)
+    if len(links) > LINKS_SHOWN_MAX:
+        return f"{' '.join(links[:LINKS_SHOWN_MAX])} and {len(links) - LINKS_SHOWN_MAX} more"
+    return " ".join(links)
 
 
 def effect_of(fault: LinkFault) -> str:
-    """`loses 10%, delays 200ms±50ms`."""
-    words = []
+    """Describe a fault's effect, such as `loses 10%, delays 200ms±50ms`."""
+    effects = []
     if fault.drop:
-        words.append("cut")
+        effects.append("cut")
     if fault.loss:
-        words.append(f"loses {fault.loss * 100:.3g}%")
+        effects.append(f"loses {fault.loss * 100:.3g}%")
     if fault.delay_ms:
         jitter = f"±{fault.jitter_ms}ms" if fault.jitter_ms else ""
-        words.append(f"delays {fault.delay_ms}ms{jitter}")
+        effects.append(f"delays {fault.delay_ms}ms{jitter}")
     if fault.duplicate:
-        words.append(f"doubles {fault.duplicate * 100:.3g}%")
+        effects.append(f"doubles {fault.duplicate * 100:.3g}%")
     if fault.is_selective:
-        some = f"the first {fault.first} " if fault.first else ""
+        limit = f"the first {fault.first} " if fault.first else ""
         kind = f"{fault.messages} messages" if fault.messages else "messages"
-        words.append(f"only {some}{kind}")
-    return ", ".join(words)
+        effects.append(f"only {limit}{kind}")
+    return ", ".join(effects)
 
 
 def end_of(fault: LinkFault) -> str:
@@ -47,9 +47,9 @@ def end_of(fault: LinkFault) -> str:
 
 def in_force_note(faults: Iterable[LinkFault]) -> str:
     """List the active faults and the command that removes them."""
-    told = [f"{one.id} ({effect_of(one)}: {links_of(one)})" for one in faults]
-    many = len(told) > 1
+    descriptions = [f"{fault.id} ({effect_of(fault)}: {links_of(fault)})" for fault in faults]
+    is_plural = len(descriptions) > 1
     return (
-        f"active {'faults' if many else 'fault'}: {', '.join(told)}; "
-        f"run `kvctl heal` to remove {'them' if many else 'it'}"
+        f"active {'faults' if is_plural else 'fault'}: {', '.join(descriptions)}; "
+        f"run `kvctl heal` to remove {'them' if is_plural else 'it'}"
     )

@@ -1,4 +1,4 @@
-"""What became of the records of a `load` or a `restore`: refusals, the sum, the exit code."""
+"""Reporting for `load` and `restore`: rejected records, the summary and the exit code."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from kvctl_node.errors import StoreError
 
 
 class Outcome:
-    """Prints it."""
+    """A reporter that prints the errors and final summary of an import."""
 
     def __init__(self, run: Invocation) -> None:
         self._out = run.out
@@ -39,8 +39,11 @@ class Outcome:
 
     @contextmanager
     def summed_up(self, loader: Loader) -> Iterator[None]:
-        """After the block, print how many records were stored, refused or left in doubt. That is
-        so after a failure, too, if the load had got to a record."""
+        """Print the counts of stored, rejected and indeterminate records when the block exits.
+
+        The summary is also printed after an interrupt, and after an error if any record was
+        processed.
+        """
         try:
             with _draining_on_interrupt(loader):
                 yield
@@ -64,8 +67,8 @@ class Outcome:
                 "value_column": report.value_column,
                 "problems": problems or None,
             }
-            known = {name: value for name, value in details.items() if value is not None}
-            self._out.json_line({**loader.counts(), "seconds": round(loader.seconds, 3), **known})
+            present = {name: value for name, value in details.items() if value is not None}
+            self._out.json_line({**loader.counts(), "seconds": round(loader.seconds, 3), **present})
         else:
             for problem in problems:
                 print_error(problem)
@@ -98,7 +101,7 @@ def _draining_on_interrupt(loader: Loader) -> Iterator[None]:
 
 
 def exit_code(loader: Loader) -> ExitCode:
-    """Of a load that came to its end."""
+    """Return the exit code for an import that ran to completion."""
     if loader.refused or loader.differing:
         return ExitCode.NO
     return ExitCode.INDETERMINATE if loader.indeterminate else ExitCode.DONE

@@ -1,20 +1,20 @@
-"""`--trace`: one request as a trace of OpenTelemetry, a line in a file.
+"""The `--trace` option, which appends an OpenTelemetry trace of one request to a file.
 
-The nodes are asked to take notes before the request, and for their spans after it, until nobody has
-anything to add, or would have given up (`kvctl_node.protocol.trace_messages`). A node that does not
-answer has no spans. The trace is written when the request fails, too.
+The client enables tracing on the nodes before the request. Afterward it polls them for spans until
+the trace is complete or the replica timeout expires (see `kvctl_node.protocol.trace_messages`). A
+node that does not respond contributes no spans. The trace is written even if the request fails.
 
-    put                            the client, from the request to its answer
-    └─ forward put                 a node that holds nothing of the key, if one was asked
-       └─ coordinate put           from the request to the answer; later answers are not waited for
-          ├─ commit                the copy here is durable
-          └─ store copy            another replica, from the message to its acknowledgement
+    put                            the client, from request to response
+    └─ forward put                 a non-replica node, if the request was sent to one
+       └─ coordinate put           from request to response, excluding late acknowledgments
+          ├─ commit                until the local record is durable
+          └─ store copy            another replica, from the message to its acknowledgment
              └─ commit
 
-Times are honest. A span lasts from one reading of a clock to another; where one of them is missing,
-there is no span. All readings are of a monotonic clock that the processes of a machine share, and
-one reading of the client's wall clock translates them. So the spans of all nodes fit together, even
-if the wall clocks of some nodes are wrong.
+Timestamps are measured, never estimated: a span is omitted if either of its clock readings is
+missing. All readings come from the monotonic clock that the processes on a host share, and a single
+reading of the client's wall clock converts them to absolute times. Spans from different nodes
+therefore line up even if the nodes' wall clocks are skewed.
 """
 
 from __future__ import annotations
@@ -50,11 +50,11 @@ if TYPE_CHECKING:
 
 _LOOK_EVERY_S = 0.01
 _NUMBER_BITS = 48
-"""Nobody else counts so far, so a number drawn from these is the request's alone."""
+"""The number of random bits in a traced request's ID, enough to avoid other clients' IDs."""
 _REMEMBERED = 8
-"""The client may ask for the map at the same time."""
+"""The number of requests to retain, since the client may also send topology requests."""
 SILENT = "kvctl.silent"
-"""Names who was asked for a part of the work, and tells nothing."""
+"""The span attribute that lists nodes that were sent a request but reported no span."""
 _CLOCK = "this machine's monotonic clock, aligned to the client's wall clock"
 
 
@@ -62,13 +62,13 @@ _CLOCK = "this machine's monotonic clock, aligned to the client's wall clock"
 def trace(
     client: Client, directory: ClusterDirectory, config: ClusterConfig, file: Path
 ) -> Iterator[None]:
-    """Trace the request that the client makes within the context.
+    """Trace the request that the client makes inside the `with` block.
 
-    Raises `OSError` before the request if the file cannot be opened. If it cannot be written
-    afterwards, that is only a warning: the request is done.
+    Raises `OSError` before the request if the file cannot be opened. A later write failure is only
+    a warning, because the request has already been made.
     """
-    with _open(file) as lines, NodeCommands(directory, config) as nodes:
-        awake = list(_ask(nodes, nodes.names))
+    with _open(file) as output, NodeCommands(directory, config) as nodes:
+        responsive = list(_ask(nodes, nodes.names))
         client.remember(_REMEMBERED)
         client.number_next(TRACED + secrets.randbits(_NUMBER_BITS))
         try:
@@ -77,12 +77,14 @@ def trace(
             for request in client.remembered:
                 if isinstance(request, PendingPut | PendingGet) and request.done:
                     root = _client_span(request)
-                    spans = _collect(nodes, awake, root, config.timing.replica_timeout_ms / 1000)
-                    _write(lines, spans, config.name)
+                    spans = _collect(
+                        nodes, responsive, root, config.timing.replica_timeout_ms / 1000
+                    )
+                    _write(output, spans, config.name)
 
 
 def _open(file: Path) -> BinaryIO:
-    """For appending. A new file is for its owner alone: there are keys in it."""
+    """Open the file for appending. A new file gets mode 0600 because traces contain keys."""
     return os.fdopen(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab", 0)
 
 
@@ -103,26 +105,26 @@ def _ask(nodes: NodeCommands, names: Iterable[str]) -> dict[str, TraceAnswer]:
 def _collect(
     nodes: NodeCommands, awake: Sequence[str], root: Span, patience_s: float
 ) -> list[Span]:
-    """The spans of all nodes below the client's, as soon as they are complete."""
+    """Poll the nodes until the trace is complete or times out, and return its spans."""
     spans = [root]
     for _ in looks(patience_s, every_s=_LOOK_EVERY_S):
-        answers = _ask(nodes, awake).values()
-        spans = spans_from(root, [span for answer in answers for span in answer.spans])
-        is_open = any(answer.is_open for answer in answers)
+        responses = _ask(nodes, awake).values()
+        spans = spans_from(root, [span for response in responses for span in response.spans])
+        is_open = any(response.is_open for response in responses)
         if not is_open and all(SILENT not in span.attributes for span in spans):
             break
     return spans
 
 
 def spans_from(root: Span, told: Sequence[Span]) -> list[Span]:
-    """The client's span and all that came of it, each before those that it led to."""
+    """Return the root span and its descendants, with parents before their children."""
     spans = [root]
-    for span in spans:  # it grows meanwhile
-        parts = [one for one in told if one.parent == span.id]
-        missing = Counter(span.asked) - Counter(part.process for part in parts)
+    for span in spans:  # The list grows during iteration, giving a breadth-first order.
+        children = [child for child in told if child.parent == span.id]
+        missing = Counter(span.asked) - Counter(part.process for part in children)
         if missing:
             span.attributes[SILENT] = sorted(missing)
-        spans += parts
+        spans += children
     if root.name == "get":
         for span in spans:
             span.name = span.name.replace("store copy", "repair copy")
@@ -130,7 +132,7 @@ def spans_from(root: Span, told: Sequence[Span]) -> list[Span]:
 
 
 def _client_span(asked: PendingPut | PendingGet) -> Span:
-    """The request as its client saw it."""
+    """Build the root span, which covers the request as the client saw it."""
     request, reply = asked.request, asked.reply
     op = "put" if isinstance(request, ClientPut) else "get"
     attributes: dict[str, Value] = {"db.system.name": "kvctl", "db.operation.name": op}
@@ -144,14 +146,14 @@ def _client_span(asked: PendingPut | PendingGet) -> Span:
     if isinstance(reply, PutDone | GetDone):
         attributes["kvctl.coordinator"] = reply.coordinator
         attributes["kvctl.degraded"] = reply.degraded
-    ahead_s = time.monotonic() - monotonic()  # on macOS the client reads another clock
+    offset_s = time.monotonic() - monotonic()  # On macOS, the client uses a different clock.
     return Span(
         process="kvctl",
         name=op,
         id=request_span("", request.id),
         kind=SpanKind.CLIENT,
-        began_ns=int((asked.started_at + ahead_s) * 1e9),
-        ended_ns=int((asked.finished_at + ahead_s) * 1e9),
+        began_ns=int((asked.started_at + offset_s) * 1e9),
+        ended_ns=int((asked.finished_at + offset_s) * 1e9),
         attributes=attributes,
         error=asked.error.message if asked.error else "",
     )

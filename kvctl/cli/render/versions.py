@@ -1,5 +1,4 @@
-"""The versions of a key in words: what a write left, siblings, and why a read returned what it did
-(`kvctl get --explain`)."""
+"""Human-readable output for write results, siblings, vector clocks and `get --explain`."""
 
 from __future__ import annotations
 
@@ -22,14 +21,14 @@ if TYPE_CHECKING:
 
 
 class KeyNotFoundError(KvctlError):
-    """There is no such key."""
+    """The requested key does not exist."""
 
     kind = "not_found"
     exit_code = ExitCode.NO
 
 
 def traced(run: Invocation, client: Client, file: Path | None) -> AbstractContextManager[None]:
-    """Within it, a put or get is traced, if there is a file for that."""
+    """Return a context manager that traces a put or get to `file`, or a no-op if it is None."""
     if file is None:
         return nullcontext()
     if str(file) == "-":
@@ -42,11 +41,11 @@ def traced(run: Invocation, client: Client, file: Path | None) -> AbstractContex
     return trace(client, *run.open_cluster(), file)
 
 
-# ------------------------------------------------------------------ what is there
+# ------------------------------------------------------------------ writes and versions
 
 
 def show_put(run: Invocation, result: PutResult, verb: str) -> None:
-    """What a write did: JSON, a note at a terminal, a warning where it is due."""
+    """Print a write's result as JSON, or as status messages with a warning about siblings."""
     if run.out.is_json:
         run.out.json_line(result.to_json())
         return
@@ -57,9 +56,13 @@ def show_put(run: Invocation, result: PutResult, verb: str) -> None:
     for holder, primary in sorted(result.hinted.items()):
         run.out.told(f"fallback node {holder} stored a hint for {primary}")
     for holder in sorted({*result.away.values()} - {*result.hinted}):
-        away = sorted(owner for owner, keeper in result.away.items() if keeper == holder)
-        are, them = ("is", "it") if len(away) == 1 else ("are", "them")
-        run.out.told(f"{', '.join(away)} {are} unreachable; {holder} will store a hint for {them}")
+        unreachable = sorted(
+            replica for replica, hint_holder in result.away.items() if hint_holder == holder
+        )
+        are, them = ("is", "it") if len(unreachable) == 1 else ("are", "them")
+        run.out.told(
+            f"{', '.join(unreachable)} {are} unreachable; {holder} will store a hint for {them}"
+        )
     if result.degraded and not (result.hinted or result.away):
         run.out.told(
             "a primary replica is unreachable; it will receive the write by hinted handoff"
@@ -72,16 +75,16 @@ def show_put(run: Invocation, result: PutResult, verb: str) -> None:
 
 
 def show_siblings(run: Invocation, result: GetResult) -> None:
-    """The versions of a key as a table on stdout."""
-    # Their clock is that of the key, and tells them not apart.
-    rows = [(format_dot(one.dot), run.out.brief(one.value)) for one in result.siblings]
+    """Print the versions of a key as a table on stdout."""
+    # Siblings share the key's vector clock, so only their dots distinguish them.
+    rows = [(format_dot(sibling.dot), run.out.brief(sibling.value)) for sibling in result.siblings]
     title = f"{result.text}: {len(rows)} versions"
     run.out.result(result.to_json(), Table(("VERSION", "VALUE"), rows, title))
     run.out.note_shortened()
 
 
 def conflict_hint(result: GetResult) -> str:
-    """How to settle a conflict."""
+    """Return a hint that explains how to resolve the key's siblings."""
     pick = ("--pick", format_dot(result.siblings[0].dot))
     return (
         f"run `{kvctl_command('resolve', result.text, options=pick)}` to keep that version, or "
@@ -91,7 +94,7 @@ def conflict_hint(result: GetResult) -> str:
 
 
 def format_dot(dot: tuple[str, int]) -> str:
-    """`n1:3`: the name by which `resolve --pick` knows a version."""
+    """Format a dot as `n1:3`, the form that `resolve --pick` accepts."""
     return f"{dot[0]}:{dot[1]}"
 
 
@@ -100,7 +103,7 @@ def format_clock(version: Sequence[tuple[str, int]]) -> str:
 
 
 def dot_in_words(dot: str) -> str:
-    """What names a single write: `n1:3`."""
+    """Return a sentence that explains a dot such as `n1:3`."""
     node, _, count = dot.rpartition(":")
     return f"version {dot} is the {_ordinal(count)} write to its key coordinated by {node}"
 
@@ -121,7 +124,7 @@ def _braced(version: Sequence[tuple[str, int]]) -> str:
 
 
 def clock_in_words(version: Sequence[tuple[str, int]]) -> str:
-    """What the numbers of a vector clock say."""
+    """Return a sentence that explains the counters in a vector clock."""
     parts = [
         f"{count:,} by {node}" if index else f"{counted(count, 'write')} coordinated by {node}"
         for index, (node, count) in enumerate(version)
@@ -129,48 +132,54 @@ def clock_in_words(version: Sequence[tuple[str, int]]) -> str:
     return f"Vector clock {_braced(version)} records {_listed(parts) or 'no writes'}."
 
 
-# ------------------------------------------------------------------ why a read returned that
+# ------------------------------------------------------------------ read explanation
 
 
 def explain_read(result: GetResult, quorum: QuorumConfig | None = None) -> Iterator[str]:
-    """One sentence per fact: whose key it is, who answered with what, who did not, and what won.
+    """Explain a read: the key's replicas, their responses, and the resulting versions.
 
-    `quorum`: that of writes, if it says what the read is sure to find.
+    If `quorum` is given, also explain whether the read quorum overlaps its write quorum.
     """
-    told = result.explanation or {}
-    primaries, r = told.get("primaries", []), told.get("r", 0)
-    stand_ins: dict[str, str] = told.get("stand_ins", {})
-    answers: dict[str, Any] = told.get("answers", {})
-    yield f"The key is in token range {told.get('partition')}, replicated on {_listed(primaries)}."
+    explanation = result.explanation or {}
+    primaries, r = explanation.get("primaries", []), explanation.get("r", 0)
+    fallbacks: dict[str, str] = explanation.get("stand_ins", {})
+    responses_by_node: dict[str, Any] = explanation.get("answers", {})
+    token_range = explanation.get("partition")
+    yield f"The key is in token range {token_range}, replicated on {_listed(primaries)}."
     responses = "response" if r == 1 else "responses"
     yield f"{result.coordinator} coordinated the read and waited for R={r} {responses}."
-    if stand_ins:
+    if fallbacks:
         yield "Fallback nodes were queried in place of unreachable primary replicas."
-    owners = [node for node in sorted(answers) if node not in stand_ins]
-    if quorum is not None and len(owners) < r and r + quorum.w > len(primaries):
-        others = _listed([node for node in primaries if node not in owners])
-        answered = f"only {_listed(owners)}" if owners else "none of them"
+    responding_primaries = [node for node in sorted(responses_by_node) if node not in fallbacks]
+    if quorum is not None and len(responding_primaries) < r and r + quorum.w > len(primaries):
+        others = _listed([node for node in primaries if node not in responding_primaries])
+        responders = (
+            f"only {_listed(responding_primaries)}" if responding_primaries else "none of them"
+        )
         yield (
             "The R+W > N guarantee does not apply to this read: it counts primary replicas, and "
-            f"{answered} responded in time."
+            f"{responders} responded in time."
         )
         yield f"The read would miss a write stored only on {others}."
     elif quorum is not None:
         yield overlap(len(primaries), r, quorum.w, quorum.mode)
-    unreachable = told.get("unreachable", [])
+    unreachable = explanation.get("unreachable", [])
     if unreachable:
         yield f"{_listed(unreachable)} could not be reached."
-    for node, answer in sorted(answers.items()):
-        role = f", the fallback node for {stand_ins[node]}," if node in stand_ins else ""
-        yield f"{node}{role} {_answer(answer)}."
-    silent = [node for node in told.get("silent", []) if node not in unreachable]
+    for node, response in sorted(responses_by_node.items()):
+        role = f", the fallback node for {fallbacks[node]}," if node in fallbacks else ""
+        yield f"{node}{role} {_answer(response)}."
+    silent = [node for node in explanation.get("silent", []) if node not in unreachable]
     if silent:
         yield f"{_listed(silent)} had not responded when the read completed."
     yield _outcome(result)
-    seen = [answer["version"] for answer in answers.values() if answer["current"]]
-    if result.found and seen:
-        yield clock_in_words(seen[0])
-        yield f"The causal context of this read is {_braced(seen[0])}; -o json prints its token."
+    current_clocks = [
+        response["version"] for response in responses_by_node.values() if response["current"]
+    ]
+    if result.found and current_clocks:
+        yield clock_in_words(current_clocks[0])
+        context = _braced(current_clocks[0])
+        yield f"The causal context of this read is {context}; -o json prints its token."
         yield (
             "Pass the token to `put --context` to overwrite only the versions that this read saw "
             "and keep concurrent writes as siblings."
@@ -178,9 +187,9 @@ def explain_read(result: GetResult, quorum: QuorumConfig | None = None) -> Itera
 
 
 def is_tombstone(result: GetResult) -> bool:
-    """Of a key that is not found, read with `explain`: whether its delete is still remembered."""
-    answers = (result.explanation or {}).get("answers", {}).values()
-    return any(answer.get("version") is not None for answer in answers)
+    """Return True if a missing key still has a tombstone. The read must have used `explain`."""
+    responses = (result.explanation or {}).get("answers", {}).values()
+    return any(response.get("version") is not None for response in responses)
 
 
 def _answer(answer: dict[str, Any]) -> str:
