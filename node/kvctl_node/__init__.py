@@ -1,87 +1,110 @@
-"""One node of the store: a pure protocol core, a storage engine, and a runtime around them.
+"""A kvctl storage node: a pure protocol core, a storage engine, and the runtime around them.
 
-**One put**, with the files that hand it on. Its key lies in a partition, which N nodes own. W of
-them have to store a put, and R to answer a get.
+Every key hashes to a token range (a `partition` in the code) that is replicated on N nodes. A put
+waits for W of them, and a get for R. The numbered traces below list the modules in the order in
+which they run.
 
-    the client's frame comes in
-       1 runtime/event_loop                          a turn: take in, handle, COMMIT, then send
-       2 runtime/transport/zmq_transport             the node's sockets, over CURVE
-       3 protocol/codec                              a frame is decoded into requests
-       4 core/node                                   hands each to the part that understands it
-    it finds its nodes
-       5 coordinator/routing                         coordinate it here, or forward it? It asks:
-       6 coordinator/validation                      is the request sound?
-       7 coordinator/replica_plan                    which nodes fill the N slots of the key now?
-    it is stored here
-       8 coordinator/put                             one put, up to the last acknowledgement
-       9 replication/replica/local_replica           mints the new version on the local copy
-      10 causality/dvvset                            `put_version`: the rules of versions
-      11 storage/engine                              takes the record; nothing is durable yet
-    it is sent to the other replicas
-      12 coordinator/fanout                          to whom, and who is only left a hint
-      13 ports/outbox                                a `ReplicaPut` for each, until all is durable
-      14 storage/commit_log                          COMMIT: the whole turn is one transaction
-    each replica has a turn of its own
-      15 replication/replica/service                 `on_replica_put` merges, and acknowledges
-    the acknowledgements come in
-      16 coordinator/in_flight                       finds the request of each of them
-      17 coordinator/quorum                          counts them, up to W
-      18 coordinator/put_responses                   the answer, in words if it is a failure
+**One put**, from the client's request to the response:
 
-**An owner that is away**: in sloppy mode, the default, the next node clockwise that is no owner
-stands in for it. It stores the copy, and notes in the record for whom it is: a hint. When the owner
-answers a probe again, `replication/handoff/hinted_handoff` sends it the copy, and its
-acknowledgement removes the hint. With no hint left, and W owners that hold it, the stand-in drops
-its copy (`replication/handoff/cleanup`). If nobody can stand in, as among three nodes, or if
-an owner does not acknowledge, the coordinator leaves the hint in its own copy. Unlike a stand-in's,
-that hint may expire. Then a comparison or a read repair brings the copy.
+    the request arrives
+       1 runtime/event_loop                          runs a turn: receive, handle, COMMIT, send
+       2 runtime/transport/zmq_transport             reads the CURVE-encrypted sockets
+       3 protocol/codec                              decodes the frame into requests
+       4 core/node                                   dispatches each request to its handler
+    the node picks the replicas
+       5 coordinator/routing                         coordinates or forwards the request
+       6 coordinator/validation                      validates it and applies backpressure
+       7 coordinator/replica_plan                    selects up to N reachable nodes for the key
+    the coordinator writes locally
+       8 coordinator/put                             drives the put until the last acknowledgment
+       9 replication/replica/local_replica           adds the new version to the local record
+      10 causality/dvvset                            `put_version` decides which siblings remain
+      11 storage/engine                              buffers the record; nothing is durable yet
+    the coordinator replicates the write
+      12 coordinator/fanout                          addresses replicas and stores any hints
+      13 ports/outbox                                holds each `ReplicaPut` until the commit
+      14 storage/commit_log                          COMMIT: one transaction for the entire turn
+    each replica handles the write in a turn of its own
+      15 replication/replica/service                 `on_replica_put` merges and acknowledges
+    the acknowledgments arrive
+      16 coordinator/in_flight                       matches each acknowledgment to its request
+      17 coordinator/quorum                          counts acknowledgments until it has W
+      18 coordinator/put_responses                   builds the response or the error
 
-**A lost or restored disk**: a node starts with an empty disk, or with an old copy of its directory.
+**An owner is unreachable** (hinted handoff). In sloppy mode, the default, the next non-primary node
+clockwise acts as a fallback for the primary replica. The fallback stores the record with a hint
+that names the primary. When the primary responds to a probe again,
+`replication/handoff/hinted_handoff` sends it the record, and the acknowledgment removes the hint.
+Once no hints remain and W primaries hold the record, the fallback drops it
+(`replication/handoff/cleanup`).
 
-       1 storage/disk/commit_marker                  is this the disk that stopped here?
-       2 membership/identity                         if not, or if it is empty: a new uuid and actor
-       3 consensus/coordinator                       asks who owns what; waits if that ever changed
-       4 replication/bootstrap/stale_disk_scrub      an old copy: drop keys that others have reaped
-       5 replication/bootstrap/rebuild               a partition counts in no read until step 9
-       6 replication/anti_entropy/scheduler          compares with one owner after the other
-       7 replication/anti_entropy/exchange           goes down the Merkle tree, to keys that differ
-       8 replication/anti_entropy/responder          the owner's half: both merge what they lacked
-       9 replication/bootstrap/rebuild               compared with enough owners, it is whole again
+If no fallback is available, as in a three-node cluster, or if a primary does not acknowledge, the
+coordinator adds the hint to its own record. Unlike a fallback's hint, this one can expire.
+Anti-entropy or read repair then delivers the write instead.
 
-Until step 4 ends, the node serves no data and answers no probe (`core/admission`): others leave
-hints for it. From then on writes reach it. Its partitions are **filling**, and count in no read,
-until they are **whole**; by default that takes both other owners (`Filling.is_enough`). A snapshot
-of the file system can pass step 1. Then kvctl's count of starts, or a peer's gossip, gives it away.
-If only a table is damaged, `replication/bootstrap/quarantine` gives up its partitions; 5 to 9
+**A lost or restored disk**: a node starts with an empty disk, or from a backup of its directory.
+
+       1 storage/disk/commit_marker                  checks that this is the disk it stopped with
+       2 membership/identity                         if not, or if empty: a new UUID and actor
+       3 consensus/coordinator                       fetches the topology; waits if it ever changed
+       4 replication/bootstrap/stale_disk_scrub      stale disk: drops keys that peers have reaped
+       5 replication/bootstrap/rebuild               excludes ranges from read quorums until step 9
+       6 replication/anti_entropy/scheduler          runs an exchange with each replica in turn
+       7 replication/anti_entropy/exchange           descends the Merkle tree to the differing keys
+       8 replication/anti_entropy/responder          the peer's side; both merge what they lacked
+       9 replication/bootstrap/rebuild               marks ranges caught up after enough exchanges
+
+Until step 4 ends, the node serves no data and ignores probes (`core/admission`), so its peers store
+hints for it. After that it accepts writes, but its ranges are **rebuilding** and do not count
+toward R until they have **caught up**. By default, catching up requires an exchange with both other
+replicas.
+
+A file system snapshot can pass the check in step 1. It is then detected by the generation that
+kvctl has recorded, or by a peer's gossip. If only an SSTable is corrupt,
+`replication/bootstrap/quarantine` marks the affected ranges for rebuilding, and steps 5 to 9
 follow.
 
-**Words**, seen from one key: its **owners** (or primaries) are the N nodes in the **row** of its
-partition; there are two rows while owners change. Each owner has a **slot** to fill. While it is
-away, a **fallback**, which is any other node, may **stand in** for it. Whoever holds a copy is a
-**replica**. A **dot** names one write: an **actor**, such as `n1#3`, and its count. A node takes a
-new actor whenever it may have lost that count. To **reap** a deleted key is to forget its
-tombstone, after a grace time and with the consent of all members. A **probe** is a `Ping`. In a
-**comparison** two owners find the keys that differ, by trees of hashes (Merkle trees).
+**Words used in this package**
 
-**The folders.** `core` is the node as a pure state machine, and builds its parts. `requests`
-coordinates what clients ask, and `replication` keeps the copies alike. `causality` has the rules of
-versions. `membership` tells who belongs to the cluster and who can be reached, `ownership` who owns
-what. `storage` is the disk, `runtime` the loop, the sockets and the logs, and `ports` are the
-interfaces to these two. `protocol` has the messages, `config` the cluster's configuration. Beside
-them, `node_process` opens, runs and closes a node, and `errors` say what a caller may conclude from
-a failure.
+* The **primary replicas** of a key (`owners` in the code) are the N nodes in the **replica set** of
+  its token range. A range that is moving has two replica sets, the old and the new.
+* A **fallback** is any other node that takes the place of an unreachable primary.
+* A **dot** identifies a write by an **actor**, such as `n1#3`, and a counter. A node switches to a
+  new actor whenever it may have lost its counters.
+* To **reap** a deleted key is to garbage-collect its tombstone, after a grace period and with the
+  consent of all members.
+* A **probe** is a `Ping` message.
+* In an anti-entropy **exchange**, two replicas compare Merkle trees to find the keys that differ.
+* A **turn** is one iteration of the event loop.
 
-Who owns what may change while a node runs: all parts hold the same `RingInForce`, and read its map
-anew in every turn. Of the writes, events report only a few a second (`runtime/logs/event_log`).
+**Layout**
 
-Duties of whoever runs a `Node` (a process does, `runtime/event_loop`; so does a simulation):
+* `core`: the node as a pure state machine, and the wiring of its components.
+* `coordinator`: coordination of client requests.
+* `replication`: the local replica, hinted handoff, anti-entropy, bootstrap and tombstone GC.
+* `causality`: causal contexts, siblings and idempotency records.
+* `membership`: gossip, failure detection and the node's identity.
+* `ring`, `topology`, `consensus`: replica placement, topology changes, and Paxos to agree on them.
+* `storage`: the storage engine.
+* `runtime`: the event loop, sockets and logs.
+* `ports`: the interfaces through which the core uses `storage` and `runtime`.
+* `protocol`: messages and their encoding.
+* `config`: the cluster configuration.
+* `server`: process startup and shutdown.
+* `errors`: exceptions, classified by what the caller can conclude from them.
 
-1. hand it what came in together with the time: it has no clock, sockets or randomness of its own;
-2. after each turn make the storage durable; if that fails, stop for good and send nothing;
-3. then send the outbox.
+The topology can change while a node runs, so all components share one `ActiveRing` and reread its
+map in every turn. Events for individual writes are sampled at a few per second
+(`runtime/logs/event_log`).
 
-Imports go downward from folder to folder, and nothing in this package imports `kvctl`. Only
-`runtime/`, `storage/` and `node_process` touch a socket, a thread or the clock. Tests hold that.
+The code that drives a `Node` (`runtime/event_loop`, or a simulation) must, in this order:
+
+1. Pass in the input and the current time. The node has no clock, sockets or randomness of its own.
+2. Commit the storage after each turn. If the commit fails, stop permanently and send nothing.
+3. Send the contents of the outbox.
+
+Imports between subpackages only go downward, and nothing in this package imports `kvctl`. Only
+`runtime`, `storage` and `server` use sockets, threads or the clock. Tests enforce these rules.
 """
 
 from __future__ import annotations
@@ -95,7 +118,7 @@ VERSION = __version__ = "0.4.0"
 
 
 def is_later(version: str) -> bool:
-    """Whether a version of kvctl is later than this one; not if it is no version."""
+    """Return whether `version` is newer than this release, or False if it is malformed."""
     return _numbers(version) > _numbers(VERSION)
 
 

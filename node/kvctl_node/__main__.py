@@ -1,4 +1,4 @@
-"""`python -m kvctl_node`: runs one node, as `node_process` describes it."""
+"""Entry point for `python -m kvctl_node`, which runs one node (see `kvctl_node.server`)."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ import sys
 
 
 def main() -> int:
-    """Run the node that the command line names; returns the exit code."""
-    # Modules stay. Looking for garbage among them would take a fifth of the time to import them.
+    """Run the node named on the command line and return the exit code."""
+    # Imported modules are never freed, and scanning them for garbage would cost a fifth of the
+    # import time.
     gc.disable()
     from kvctl_node.server import main as run
 

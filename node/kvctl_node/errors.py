@@ -1,14 +1,14 @@
-"""What can go wrong, told apart by what the caller may conclude from it.
+"""Exceptions, classified by what the caller can conclude from them.
 
-A client of a replicated store has to know, after a failure, whether its write *may* exist. So
-failures come in two families (the distinction Maelstrom's client errors make):
+After a failure, a client of a replicated store needs to know whether its write may have been
+applied. As in Maelstrom's client errors, there are two categories:
 
-* **definite**: nothing was stored and nothing will ever be read: `UnavailableError`,
-  `OverloadedError`, `InvalidRequestError` and its kin;
-* **indefinite**: the write may appear, now or later: `IndeterminateError`.
+* **Definite**: nothing was stored, so the write can never be read. These are `UnavailableError`,
+  `OverloadedError`, and `InvalidRequestError` with its subclasses.
+* **Indefinite**: the write may take effect now or later. This is `IndeterminateError`.
 
-Every error carries one plain sentence (`message`) and, where one helps, a `hint`. `FailureKind`
-is the same classification as it travels on the wire.
+Every error has a one-line `message` and an optional `hint`. `FailureKind` represents the same
+classification on the wire.
 """
 
 from __future__ import annotations
@@ -39,10 +39,11 @@ class FailureKind(IntEnum):
 
 
 class StoreError(Exception):
-    """Base of every error the project raises on purpose.
+    """Base class for all errors that kvctl raises deliberately.
 
-    `message` is one sentence for a person; `hint` says what to do next ("" if nothing helps).
-    `kind` names the error to a script: the class's name, unless the class says another.
+    `message` describes the problem in one line, and `hint` suggests what to do next (it may be
+    empty). `kind` is a machine-readable identifier, derived from the class name unless the class
+    overrides it.
     """
 
     kind = "error"
@@ -58,69 +59,69 @@ class StoreError(Exception):
 
 
 class UnavailableError(StoreError):
-    """Too few replicas were reachable: definitely nothing was stored, or nothing could be read."""
+    """Too few replicas were reachable. The write was not applied, or the read has no result."""
 
 
 class OverloadedError(UnavailableError):
-    """A named limit was reached (requests in flight, disk space): definitely nothing was stored."""
+    """A limit such as requests in flight or disk space was reached. Nothing was stored."""
 
 
 class IndeterminateError(StoreError):
-    """The write may have been applied, now or later; a retry with the same request id is safe."""
+    """The write may take effect now or later. Retrying with the same request ID is safe."""
 
 
 class InvalidRequestError(StoreError):
-    """The request is wrong in itself (sizes, options, encoding): definitely nothing was stored."""
+    """The request has an invalid size, option or encoding. Nothing was stored."""
 
     kind = "usage"
 
 
 class TooLargeError(InvalidRequestError):
-    """A key or value is over its limit."""
+    """A key or value exceeds its size limit."""
 
 
 class WrongContextError(InvalidRequestError):
-    """A causal context was given that belongs to another key or cluster, or is damaged."""
+    """The causal context is corrupt, or belongs to another key or cluster."""
 
 
 class ConfigError(StoreError):
-    """A configuration file or option is malformed or contradicts itself."""
+    """A configuration file or option is malformed or inconsistent."""
 
 
 class OpenFilesError(StoreError):
-    """The system allows fewer open files than the process needs."""
+    """The system's limit on open files is lower than the process needs."""
 
 
 class ProtocolError(StoreError):
-    """Bytes from a peer or client that are not a valid frame; counted and dropped, never fatal."""
+    """A peer or client sent an invalid frame. The node counts it, drops it and keeps running."""
 
 
 class StorageError(StoreError):
-    """The storage engine cannot go on; the process ends rather than acknowledge anything."""
+    """The storage engine failed. The node exits without acknowledging uncommitted writes."""
 
 
 class StorageFullError(StorageError):
-    """The disk (or the configured limit) is full."""
+    """The disk is full, or the configured storage limit has been reached."""
 
     kind = "disk_full"
 
 
 class CorruptRecordError(StorageError):
-    """A stored record failed its checksum or its file is damaged: *not* proof of absence."""
+    """A record failed its checksum, or its file is corrupt. The key may still exist."""
 
     kind = "corrupt"
 
 
 class DataDirectoryError(StorageError):
-    """The data directory is in use, unreadable, another node's, or of another format."""
+    """The data directory is locked, unreadable, owned by another node or in the wrong format."""
 
 
 class DataFormatError(DataDirectoryError):
-    """The database says a format that this kvctl does not read, or its header is damaged."""
+    """The database has an unsupported format version or a corrupt header."""
 
 
 class DirectoryGoneError(DataDirectoryError):
-    """The data directory was removed, moved or replaced under the running node."""
+    """The data directory was removed, moved or replaced while the node was running."""
 
 
 ERROR_BY_FAILURE: dict[int, type[StoreError]] = {

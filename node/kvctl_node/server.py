@@ -1,4 +1,4 @@
-"""One node as a process: opens everything, runs the loop, and closes everything.
+"""The node process: opens its resources, runs the event loop, and shuts down.
 
     python -m kvctl_node --directory CLUSTER_DIR --name n1 --nonce HEX
                          [--cluster-id HEX] [--known-generation G] [--known-actor-epoch E]
@@ -7,13 +7,14 @@
     CLUSTER_DIR/keys/               CURVE keys (`kvctl_node.runtime.curve_keys`)
     CLUSTER_DIR/nodes/n1/           the node's data and logs (`kvctl_node.config.node_layout`)
 
-The nonce is part of every status. It tells this process from another one that gets the same pid
-later. The cluster id tells whose process it is, even if the directory was replaced since. The known
-generation and actor epoch are the highest that the cluster remembers for this name; a disk that
-knows lower ones was wiped, or restored from an old copy.
+The nonce is included in every status response, and distinguishes this process from a later one with
+the same PID. The cluster ID identifies the cluster that the process belongs to, even if the
+directory has since been replaced. The known generation and actor epoch are the highest values that
+the cluster has recorded for this node name. A disk with lower values was wiped or restored from a
+backup.
 
-A node that has to end writes the reason to stderr and to `exit.json`, in one sentence, and ends
-with an exit code for that kind of error. The next start removes `exit.json`.
+On a fatal error, the node writes a one-line reason to stderr and to `exit.json`, and exits with a
+code specific to the kind of error. The next start removes `exit.json`.
 """
 
 from __future__ import annotations
@@ -84,20 +85,21 @@ _EXIT_CODES = (
     (DataDirectoryError, EXIT_DATA_DIRECTORY),
     (PortTakenError, EXIT_PORT_TAKEN),
 )
-"""Any other expected error is one of the storage."""
+"""Exit codes by error type. Any other `StoreError` is treated as a storage failure."""
 
 logger = logging.getLogger("kvctl_node.main")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a node until it is told to stop; returns the exit code."""
+    """Run a node until it receives a stop signal, and return the exit code."""
     options = _parse(arguments)
     try:
         _serve(options)
     except StoreError as error:
         return _report(options, error, _exit_code(error))
     except Exception as error:  # noqa: BLE001
-        # The top of the process: a bug leaves its trace, and a sentence like everything else.
+        # This is the top-level handler. Print the traceback of the bug, then report it like any
+        # other fatal error.
         traceback.print_exception(error)
         bug = StoreError(
             f"{options.name} exited with an internal error: {type(error).__name__}: {error}",
@@ -108,7 +110,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _serve(options: argparse.Namespace) -> None:
-    """Open everything, run the loop, and close everything in reverse order."""
+    """Open the node's resources, run the event loop, and close them in reverse order."""
     config = load_config(options.directory / "cluster.json")
     config.node(options.name)
     if options.cluster_id not in ("", config.cluster_id):
@@ -119,45 +121,45 @@ def _serve(options: argparse.Namespace) -> None:
     needed = node_files(config).total
     check_hard_limit(needed, options.name)
     raise_soft_limit(needed)
-    home = node_home(options.directory, options.name)
+    node_dir = node_home(options.directory, options.name)
     clock = SystemClock()
     with ExitStack() as resources:
         stop = resources.enter_context(StopSignal())
-        machine = MachineFaults(clock, partial(free_disk_bytes, home), tuple(CrashPoint))
+        host_faults = MachineFaults(clock, partial(free_disk_bytes, node_dir), tuple(CrashPoint))
         storage = SqliteStorageEngine.open(
-            home,
+            node_dir,
             config.storage,
             partitions=config.partitions,
-            free_bytes=machine.free_bytes,
+            free_bytes=host_faults.free_bytes,
         )
-        machine.storage = storage
+        host_faults.storage = storage
         resources.callback(storage.close)
-        # Only now, holding the directory's lock, are the files in it ours to touch.
-        (home / EXIT_FILE).unlink(missing_ok=True)
-        _set_room_aside(home)
-        resources.callback(close_node_log, open_node_log(home))
+        # The directory's files may be modified only now that this process holds its lock.
+        (node_dir / EXIT_FILE).unlink(missing_ok=True)
+        _set_room_aside(node_dir)
+        resources.callback(close_node_log, open_node_log(node_dir))
         faults = LinkFaults(options.name, random.Random())
         transport = ZmqTransport(config, options.name, options.directory / "keys", clock, faults)
         resources.callback(transport.close)
         identity = _open_identity(options, config, storage)
         node = Node(config, identity, storage, random.Random())
-        journal = EventLog(
-            home, node=identity.name, generation=identity.generation, publish=transport.publish
+        event_log = EventLog(
+            node_dir, node=identity.name, generation=identity.generation, publish=transport.publish
         )
-        resources.callback(journal.close)
-        fault_control = FaultControl(faults, options.name, home, record=node.outbox.record)
+        resources.callback(event_log.close)
+        fault_control = FaultControl(faults, options.name, node_dir, record=node.outbox.record)
         fault_control.load()
         fault_control.register(node.admin)
-        machine.register(node.admin)
+        host_faults.register(node.admin)
         resources.callback(fault_control.close)
         links = transport.links
         links.follow(node.parts.addresses)
         watch = DirectoryWatch(storage.mark.check_in_place)
         node.timers.of_process = (watch, fault_control, transport, links)
-        loop = EventLoop(node, storage, transport, journal, clock)
+        loop = EventLoop(node, storage, transport, event_log, clock)
         node.fill_in_runtime = loop.fill_in
         if config.tracing.one_in:
-            spans = SpanFile(home, config.name)
+            spans = SpanFile(node_dir, config.name)
             resources.callback(spans.close)
             node.observer.on_sampled = spans.write
         logger.info(
@@ -172,15 +174,16 @@ def _serve(options: argparse.Namespace) -> None:
 def _run(
     options: argparse.Namespace, loop: EventLoop, storage: SqliteStorageEngine, stop: StopSignal
 ) -> None:
-    """Run the loop; a storage failure is logged here, while the log is still open."""
+    """Run the event loop, and log any storage failure while the log is still open."""
     try:
         loop.run(stop)
-        storage.mark.check_in_place()  # before anything in it is closed
+        storage.mark.check_in_place()  # This check must precede closing any file.
     except DirectoryGoneError as error:
         logger.critical("%s", error.message)
         _tell(options, error.message, error.hint)
         sys.stderr.flush()
-        # Nothing is closed: SQLite would delete its log by name, which may be another node's now.
+        # Skip all cleanup. SQLite would delete its WAL by path, and that path may now belong to
+        # another node.
         os._exit(EXIT_DATA_DIRECTORY)
     except StorageError as error:
         logger.critical(
@@ -192,7 +195,7 @@ def _run(
 def _open_identity(
     options: argparse.Namespace, config: ClusterConfig, storage: SqliteStorageEngine
 ) -> NodeIdentity:
-    """Who this node is, from its disk and from what is remembered of it elsewhere."""
+    """Load the node's identity from disk and check it against the values kvctl has recorded."""
     return open_identity(
         storage,
         cluster_id=config.cluster_id,
@@ -225,12 +228,12 @@ def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
 
 
 def _exit_code(error: StoreError) -> int:
-    """The process's exit code for an expected error."""
+    """Return the process exit code for an expected error."""
     return next((code for kind, code in _EXIT_CODES if isinstance(error, kind)), EXIT_STORAGE)
 
 
 def _way_out(name: str, error: StoreError) -> str:
-    """A hint for the error. The storage engine cannot give it, since it does not know the node."""
+    """Return the hint for `error`, adding the node name that the storage engine does not know."""
     wipe = f"run `kvctl wipe {name}` to erase the node's data and rebuild it from its peers"
     if isinstance(error, CorruptRecordError):
         return wipe
@@ -240,8 +243,8 @@ def _way_out(name: str, error: StoreError) -> str:
 
 
 def _report(options: argparse.Namespace, error: StoreError, code: int) -> int:
-    """Write why the node ends, to stderr and to `exit.json`."""
-    # Whoever reads it may have several clusters, each with a node of this name.
+    """Write the reason for exiting to stderr and `exit.json`, and return `code`."""
+    # Name the cluster in the hint, because several clusters may have a node with this name.
     tool = "kvctl"
     hint = _way_out(options.name, error)
     hint = hint.replace(f"`{tool} ", f"`{tool} -c {options.directory.name} ")
@@ -254,34 +257,34 @@ def _report(options: argparse.Namespace, error: StoreError, code: int) -> int:
         at_ms=SystemClock().now().wall_ms,
         nonce=options.nonce,
     )
-    home = node_home(options.directory, options.name)
-    if home.is_dir():
+    node_dir = node_home(options.directory, options.name)
+    if node_dir.is_dir():
         try:
-            _leave_note(home, msgspec.json.encode(record))
+            _leave_note(node_dir, msgspec.json.encode(record))
         except OSError as failure:
             _tell(options, f"cannot write {EXIT_FILE}: {failure.strerror}", "")
     return code
 
 
 def _leave_note(home: Path, note: bytes) -> None:
-    """Write `exit.json`; on a full disk, into the room that was set aside for it."""
-    draft = home / f"{EXIT_FILE}.{os.getpid()}"
+    """Write `exit.json` atomically, using the reserved space if the disk is full."""
+    temporary = home / f"{EXIT_FILE}.{os.getpid()}"
     try:
-        draft.write_bytes(note)
+        temporary.write_bytes(note)
     except OSError:
-        draft.unlink(missing_ok=True)
-        draft = home / EXIT_ROOM_FILE
-        with draft.open("r+b") as room:
-            room.write(note.ljust(EXIT_ROOM_BYTES))
-    draft.replace(home / EXIT_FILE)
+        temporary.unlink(missing_ok=True)
+        temporary = home / EXIT_ROOM_FILE
+        with temporary.open("r+b") as reserve:
+            reserve.write(note.ljust(EXIT_ROOM_BYTES))
+    temporary.replace(home / EXIT_FILE)
 
 
 def _set_room_aside(home: Path) -> None:
-    """Keep some bytes of the disk for the last words of a node that ends because it is full."""
-    room = home / EXIT_ROOM_FILE
+    """Preallocate a file so that `exit.json` can be written even when the disk is full."""
+    reserve = home / EXIT_ROOM_FILE
     try:
-        if not room.exists() or room.stat().st_size != EXIT_ROOM_BYTES:
-            room.write_bytes(bytes(EXIT_ROOM_BYTES))
+        if not reserve.exists() or reserve.stat().st_size != EXIT_ROOM_BYTES:
+            reserve.write_bytes(bytes(EXIT_ROOM_BYTES))
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
@@ -292,7 +295,7 @@ def _set_room_aside(home: Path) -> None:
 
 
 def _tell(options: argparse.Namespace, message: str, hint: str) -> None:
-    # stderr is a file, so on a full disk it cannot take the message that the disk is full.
+    # stderr is redirected to a file, so writing to it can fail when the disk is full.
     with suppress(OSError):
         print(f"node {options.name}: {message}", file=sys.stderr, flush=True)  # noqa: T201
         if hint:
