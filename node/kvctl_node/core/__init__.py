@@ -1,8 +1,8 @@
-"""The node as a pure state machine, and the parts that it is made of.
+"""The node as a pure state machine, and the wiring of its components.
 
-* `node`: takes what came in, and hands it to the part that understands it.
-* `wiring`: builds the parts, and gives each of them what it uses.
-* `timers`: what is due at the end of a turn.
-* `admission`: what a node handles while it starts or leaves.
-* `operators`: answers people and tools.
+* `node`: dispatches incoming messages and requests to the components.
+* `wiring`: constructs the components and injects their dependencies.
+* `timers`: runs the work that is due at the end of a turn.
+* `admission`: limits what a node handles while it starts, leaves or is on another ring epoch.
+* `admin`: handles status requests and admin commands.
 """

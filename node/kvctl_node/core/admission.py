@@ -1,10 +1,12 @@
-"""What a node handles while it is not yet, or no longer, like the others.
+"""Admission control: the messages that a node handles when it is not in normal service.
 
-    the sender acts by another ring     nothing that needs the same owners on both sides (`FENCED`)
-    this node's disk may be an old one  only what needs no data (`WITHOUT_DATA`)
-    this node is no member              the same
+    condition                           handled
+    the sender's ring epoch differs     messages that do not depend on the ring (see `FENCED`)
+    this node's disk may be stale       only messages that need no data (`WITHOUT_DATA`)
+    this node is not a member           only messages that need no data
 
-A request for data is refused meanwhile, so that its sender can ask another node at once.
+In the last two cases, data requests are rejected so that the sender can immediately try another
+node. Backpressure under overload is applied separately, in `kvctl_node.coordinator.validation`.
 """
 
 from __future__ import annotations
@@ -38,41 +40,43 @@ from kvctl_node.protocol.repair_messages import CoOwnerMessage, ScreenAnswer, Sc
 from kvctl_node.topology.active import RingInForce
 
 ASKING = ReplicaPut | ReplicaPuts | ReplicaGet | ReplicaGets | ReplicaScan | Forward
-"""Messages whose sender waits for an answer."""
+"""Messages whose sender waits for a response."""
 FENCED = (
     ReplicaPut | ReplicaPuts | RelayedPut | ReplicaGet | ReplicaGets | ReplicaScan | CoOwnerMessage
 )
-"""Messages that mean something only between nodes that act by the same ring."""
+"""Messages that are valid only between nodes on the same ring epoch."""
 OF_PUTS_AND_GETS = frozenset(
     {ReplicaPut, ReplicaPuts, ReplicaPutAck, ReplicaPutReport}
     | {ReplicaGet, ReplicaGets, ReplicaGetReply, ReplicaSame}
 )
-"""Messages that leave nothing to do but what they say."""
+"""Put and get messages, which create no follow-up work for the timers."""
 WITHOUT_DATA = (
     PingAck | GossipDigest | GossipReply | GossipDeltas | ScreenQuestion | ScreenAnswer | MapMessage
 )
-"""Messages that a node handles before it trusts its disk
-(`kvctl_node.replication.bootstrap.stale_disk_scrub`). `Ping` is none of them: the node is to seem
-down."""
+"""Messages that a node handles before it trusts its disk.
+
+`Ping` is excluded so that the node appears to be down during the stale-disk scrub
+(`kvctl_node.replication.bootstrap.stale_disk_scrub`).
+"""
 EARLY_FRAMES_MAX = 1024
-"""Frames that wait for a map which their senders have already."""
+"""Maximum number of frames buffered until this node catches up with the sender's topology."""
 DATA_REQUESTS = ClientPut | ClientGet | ClientScan
 
 
 class Fence:
-    """Keeps back what needs the same ring on both sides, when the sender acts by another."""
+    """A filter that holds back ring-dependent messages from peers on a different ring epoch."""
 
     def __init__(self, ring: RingInForce, agreement: Agreement) -> None:
         self._ring = ring
         self._agreement = agreement
         self._early: list[PeerFrame] = []
-        """Frames that need a newer ring than this node's."""
+        """Frames that require a newer ring than this node has."""
 
     def let_through(self, frame: PeerFrame) -> Sequence[PeerMessage]:
-        """What may be handled all the same.
+        """Return the messages in `frame` that can be handled despite the epoch mismatch.
 
-        The rest waits, if this node is behind; if the sender is, it is dropped: the sender asks
-        again as soon as it has the new map, which it is sent.
+        If this node is behind, the other messages are deferred. If the sender is behind, they are
+        dropped and the sender is sent the newer topology, after which it retries.
         """
         is_behind = frame.ring_epoch > self._ring.map.epoch
         allowed: list[PeerMessage] = []
@@ -89,27 +93,27 @@ class Fence:
         return allowed
 
     def _is_early(self, message: PeerMessage) -> bool:
-        """Whether a request was handed to a new owner, who does not know yet that it is one."""
+        """Return whether `message` was forwarded for a range that this node does not own yet."""
         if not isinstance(message, Forward):
             return False
         return not self._ring.owns(self._ring.map.partition_of(message.request.key))
 
     def take_early(self) -> list[PeerFrame]:
-        """The ring has changed: what waited for that."""
-        early, self._early = self._early, []
-        return early
+        """Remove and return the frames that were waiting for a ring change."""
+        deferred, self._early = self._early, []
+        return deferred
 
 
 def refusal(request: DATA_REQUESTS, name: str, *, knows_ring: bool, outside: str) -> Failed:
-    """The answer to a client whose request needs the disk: definitely not applied.
+    """Return the definite failure for a data request that node `name` cannot serve.
 
-    `outside`: why the node `name` is no member, "" if it is.
+    `non_member_reason` explains why the node is not a member, and is empty if it is one.
     """
     if outside:
-        why, hint = f"{name} {outside}", "send the request to a current member of the cluster"
+        message, hint = f"{name} {outside}", "send the request to a current member of the cluster"
     else:
-        first = "which keys were deleted" if knows_ring else "the current topology"
-        why = f"{name} started from a stale disk and must first learn {first} from its peers"
+        missing = "which keys were deleted" if knows_ring else "the current topology"
+        message = f"{name} started from a stale disk and must first learn {missing} from its peers"
         needed = "another replica of each key" if knows_ring else "a majority of the nodes"
         hint = f"run `kvctl status` to check for down nodes; {name} needs to reach {needed}"
-    return Failed(request.id, FailureKind.UNAVAILABLE, why, hint)
+    return Failed(request.id, FailureKind.UNAVAILABLE, message, hint)

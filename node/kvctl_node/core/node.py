@@ -1,14 +1,14 @@
-"""The node: routes messages and deadlines to the parts that understand them.
+"""The node state machine, which dispatches messages and timer ticks to its components.
 
-`Node` is a pure state machine. The process or simulation that runs it has these duties, in this
-order, once per turn:
+`Node` performs no I/O. Once per turn, the process or simulation that drives it must:
 
-1. hand it what came in (`turn`);
-2. commit the storage, through `observer.commit` while somebody asks what is done; if that fails,
-   forget the outbox and stop for good;
-3. only then send what is in the `outbox`, and clear it.
+1. Pass the input to `turn`.
+2. Commit the storage, through `tracer.commit` while tracing is active. If the commit fails, discard
+   the outbox and stop permanently.
+3. Send the contents of `outbox`, and clear it.
 
-Its only sources of time and randomness are the `Instant` of each call and one `random.Random`.
+The node's only sources of time and randomness are the `Instant` passed to each call and a single
+`random.Random`.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 
 
 class Node:
-    """One node of the cluster, without any I/O."""
+    """A cluster node, implemented as a state machine without I/O."""
 
     def __init__(
         self,
@@ -74,11 +74,11 @@ class Node:
         self.identity = identity
         self.outbox: Outbox = parts.outbox
         self.admin = AdminCommands()
-        """Operators' commands; the runtime adds its own."""
+        """The registry of admin commands, to which the runtime adds its own."""
         self.fill_in_runtime: Callable[[NodeSnapshot], None] = lambda _: None
-        """Adds what only the runtime can see to a snapshot of this node."""
+        """Callback that fills in the snapshot fields that only the runtime knows."""
         self.refused_messages = 0
-        """Messages from peers that were dropped: malformed inside, stale, or of unknown members."""
+        """Number of peer messages dropped as malformed, stale or sent by an unknown member."""
         self._config = config
         self._ring, self._agreement = parts.ring, parts.agreement
         self._handoff, self._screening = parts.handoff, parts.screening
@@ -86,17 +86,18 @@ class Node:
         self._clock = parts.membership.clock
         self._routing, self._in_flight = parts.requests.routing, parts.requests.in_flight
         self.observer = parts.requests.observer
-        """Notes what is done for requests, while it is `active`."""
+        """The request tracer, which records spans while it is `active`."""
         self._fence = Fence(parts.ring, parts.agreement)
         self.timers = Timers(parts, self._lose)
-        # Once members have changed, a node with a new or restored disk has to ask who owns what.
+        # After any membership change, a node with a new or restored disk must fetch the topology
+        # from its peers.
         self.timers.knows_ring = (
             parts.agreement.chain.in_force is not None or not config.members_changed
         )
         self._outside = ""
-        """Why this node is no member, "" if it is."""
+        """The reason why this node is not a member, or "" if it is one."""
         self._serves_data = True
-        """Whether requests for data are handled in this turn, and probes answered."""
+        """Whether the node handles data requests and responds to probes in this turn."""
         self._on_peer = self._peer_handlers()
         self._on_client = self._client_handlers()
         offer_commands(parts, self.admin)
@@ -126,13 +127,15 @@ class Node:
     def _with_timers(
         self, handler: Callable[[str, Any, Instant], None]
     ) -> Callable[[str, Any, Instant], None]:
-        """The part that got such a message may have a next step to take in this turn. What comes
-        too late does not get to it."""
-        is_over, service = self._config.timing.is_over, self.parts.replica_service
+        """Wrap `handler` to run the timers in the same turn and to drop expired repair requests.
+
+        The component that handles the message may have follow-up work that is due immediately.
+        """
+        is_expired, service = self._config.timing.is_over, self.parts.replica_service
 
         def handle(sender: str, message: Any, now: Instant) -> None:
             self.timers.wanted = True
-            if isinstance(message, RepairQuestion) and is_over(message.deadline_ms, now.wall_ms):
+            if isinstance(message, RepairQuestion) and is_expired(message.deadline_ms, now.wall_ms):
                 service.stale_requests += 1
             else:
                 handler(sender, message, now)
@@ -141,7 +144,7 @@ class Node:
 
     def _client_handlers(self) -> dict[type, Callable[[bytes, Any, Instant], None]]:
         parts = self.parts
-        operators = OperatorRequests(
+        handlers = OperatorRequests(
             self._config,
             parts.ring,
             parts.addresses,
@@ -151,33 +154,33 @@ class Node:
             self.admin,
             self.snapshot,
         )
-        operators.register()
+        handlers.register()
         return {
             ClientScan: self._routing.on_client_scan,
-            ClientDescribe: operators.on_client_describe,
-            ClientStatus: operators.on_client_status,
-            ClientSetQuorum: operators.on_client_set_quorum,
-            ClientAdmin: operators.on_client_admin,
+            ClientDescribe: handlers.on_client_describe,
+            ClientStatus: handlers.on_client_status,
+            ClientSetQuorum: handlers.on_client_set_quorum,
+            ClientAdmin: handlers.on_client_admin,
         }
 
     @property
     def ring_epoch(self) -> int:
-        """The epoch of the ring in force."""
+        """The epoch of the active ring."""
         return self._ring.map.epoch
 
     @property
     def knows_ring(self) -> bool:
-        """Whether this node knows who owns what."""
+        """Whether this node knows the cluster's current ring."""
         return self.timers.knows_ring
 
     def beliefs(self, now: Instant) -> dict[str, MemberBelief]:
-        """What this node thinks of each member: one row of the belief matrix."""
+        """Return this node's view of each member's liveness."""
         return belief_row(self._membership, now)
 
     # ------------------------------------------------------------ turns
 
     def start(self, now: Instant) -> None:
-        """Begin to live: once, before anything else."""
+        """Start the node. Call this method once, before the first turn."""
         now = self._clock.read(now)
         identity = self.identity
         self.outbox.record(
@@ -193,21 +196,21 @@ class Node:
         self.timers.on_tick(now)
 
     def turn(self, arrivals: Arrivals, now: Instant) -> Instant:
-        """Handle what came in, then what has fallen due. Returns the turn's time, by the clock of
-        the cluster: all that is handled has it.
+        """Handle the input, run any due timers, and return the turn's time on the cluster clock.
 
-        What the turn before has committed takes force first. Links come next, since they tell whom
-        to trust; then the frames of peers, which answer older requests; then new requests.
+        A topology committed in the previous turn is activated first. Link changes come next,
+        because they determine which peers are reachable, then peer frames, which complete older
+        requests, and finally new client requests. All handlers see the same time.
         """
         now = self._clock.read(now)
         chain = self._agreement.chain
         if chain.newest is not chain.in_force:
             self._take_force(now)
-        served = self._serves_data
+        was_serving = self._serves_data
         self._serves_data = (
             self.timers.knows_ring and not self._outside and not self._screening.active
         )
-        if self._serves_data and not served:
+        if self._serves_data and not was_serving:
             self._membership.ask_all(now)
         for peer, connected in arrivals.links:
             self.on_link(peer, connected, now)
@@ -219,7 +222,7 @@ class Node:
         return now
 
     def _take_force(self, now: Instant) -> None:
-        """Act by the newest map from now on, if it is one to act by."""
+        """Activate the newest topology, if it is safe to use."""
         chain, before = self._agreement.chain, self._ring.map
         is_first = chain.in_force is None
         if chain.take_force():
@@ -229,32 +232,33 @@ class Node:
             self.parts.addresses.follow(chain.newest)
             self._membership.refuse(self._ring.removed)
             self._find_own_place()
-            # A new disk under an old name changes the map, and not the ring.
+            # Replacing a member's disk changes the topology but not the ring.
             if self._ring.map.hash != before.hash or (is_first and self._ring.moving):
                 self._follow_ring(now)
             if is_first:
                 self.parts.filling.on_first_map()
 
     def _find_own_place(self) -> None:
-        """Whether the map in force lists this node.
+        """Check whether the active topology lists this node as a member.
 
-        A disk that joined starts with actors of its own: its name may have been somebody's before.
+        A node that joined after the cluster was created starts with fresh actors, because an
+        earlier member may have used the same name.
         """
-        identity, agreement = self.identity, self._agreement
-        own = agreement.chain.newest.by_name.get(self._ring.name)
-        if agreement.is_removed:
+        identity, consensus = self.identity, self._agreement
+        own = consensus.chain.newest.by_name.get(self._ring.name)
+        if consensus.is_removed:
             self._outside = "was removed from the cluster"
         elif own is None:
             self._outside = "has not joined the cluster"
         else:
             self._outside = ""
-            least_epoch = own.joined_epoch * EPOCHS_UNSEEN
-            is_later_disk = own.uuid == identity.storage_uuid and own.joined_epoch > 1
-            if is_later_disk and identity.actor_epoch < least_epoch:
-                identity.raise_actor_epoch(self.parts.replica.storage, above=least_epoch - 1)
+            min_epoch = own.joined_epoch * EPOCHS_UNSEEN
+            joined_later = own.uuid == identity.storage_uuid and own.joined_epoch > 1
+            if joined_later and identity.actor_epoch < min_epoch:
+                identity.raise_actor_epoch(self.parts.replica.storage, above=min_epoch - 1)
 
     def _follow_ring(self, now: Instant) -> None:
-        """Owners have changed: whatever relied on them begins again."""
+        """Restart all work that depended on the previous replica placement."""
         self.timers.wanted = True
         parts = self.parts
         self._membership.follow_ring(now)
@@ -274,7 +278,7 @@ class Node:
     # ------------------------------------------------------------ peers
 
     def on_link(self, peer: str, connected: bool, now: Instant) -> None:
-        """The connection to a peer was opened or lost."""
+        """Handle the opening or loss of the connection to a peer."""
         self.timers.wanted = True
         if self._liveness.on_link(peer, connected, now):
             self._lose(peer, "connection closed", now)
@@ -283,7 +287,7 @@ class Node:
             self._agreement.on_link(peer)
 
     def on_peer_frame(self, frame: PeerFrame, now: Instant) -> None:
-        """Handle every message of a peer's frame, whose sender may act by another ring."""
+        """Handle the messages in a peer's frame, fencing them if the ring epochs differ."""
         sender = frame.sender
         messages: Sequence[PeerMessage] = frame.messages
         if sender == self._ring.name:
@@ -307,7 +311,7 @@ class Node:
             messages = self._fence.let_through(frame)
         if self.observer.active:
             self.observer.on_messages(sender, messages, now)
-        if len(messages) > 1:  # they may be handled in any order
+        if len(messages) > 1:  # Messages in a frame may be handled in any order.
             puts = [message for message in messages if type(message) is ReplicaPuts]
             if len(puts) > 1:
                 messages = [message for message in messages if type(message) is not ReplicaPuts]
@@ -315,7 +319,7 @@ class Node:
         self._handle(sender, messages, now)
 
     def _handle(self, sender: str, messages: Sequence[PeerMessage], now: Instant) -> None:
-        """Handle them one by one; a bad one does not take those behind it along."""
+        """Dispatch each message to its handler. A malformed message does not affect the rest."""
         handlers = self._on_peer
         for message in messages:
             try:
@@ -324,31 +328,31 @@ class Node:
                 self._refuse_message(sender, error)
 
     def _handle_puts(self, sender: str, messages: Sequence[ReplicaPuts], now: Instant) -> None:
-        """Handle the puts of a frame together."""
+        """Apply all batched puts from one frame together."""
         try:
             self.parts.replica_service.on_many_puts(sender, messages, now)
         except ProtocolError as error:
             self._refuse_message(sender, error)
 
     def _hear_stranger(self, sender: str, messages: Sequence[PeerMessage], now: Instant) -> None:
-        """Whoever joins, was removed or is far behind may ask for the map, and tell it."""
-        of_maps = [message for message in messages if isinstance(message, MapMessage)]
-        self.refused_messages += len(messages) - len(of_maps)
-        self._handle(sender, of_maps, now)
+        """Accept only topology messages from a node that is joining, removed or far behind."""
+        topology_messages = [message for message in messages if isinstance(message, MapMessage)]
+        self.refused_messages += len(messages) - len(topology_messages)
+        self._handle(sender, topology_messages, now)
 
     def _refuse_message(self, sender: str, error: ProtocolError) -> None:
         self.refused_messages += 1
         self.outbox.record("message_refused", peer=sender, reason=error.message)
 
     def on_gossip_digest(self, sender: str, message: GossipDigest, now: Instant) -> None:
-        """What a peer knows of everybody, and so of an earlier life of this node too."""
+        """Handle a gossip digest, and start a rebuild if it shows that this disk is outdated."""
         if self._membership.on_gossip_digest(sender, message, now):
             self.parts.filling.rebuild("its peers remember a later disk")
             self._agreement.read_again()
             self._screening.begin()
 
     def on_ping_ack(self, sender: str, message: PingAck, now: Instant) -> None:
-        """A direct answer: whatever waits for this peer may go on."""
+        """Handle a probe response, and resume waiting work if the peer has become reachable."""
         if self._membership.on_ping_ack(sender, message, now):
             self.outbox.record("peer_reachable", peer=sender)
             self._routing.on_peer_reachable(now)
@@ -356,28 +360,30 @@ class Node:
             self._screening.wake()
 
     def _lose(self, peer: str, reason: str, now: Instant) -> None:
-        """Requests that wait for a peer that is gone need not wait for their deadline."""
+        """Notify the components that `peer` is unreachable, so that they stop waiting for it."""
         self.outbox.record("peer_unreachable", peer=peer, reason=reason)
         self._in_flight.on_link_lost(peer, now)
         self._handoff.on_link_lost(peer)
         self._membership.on_lost(peer, now)
 
     def _serve_no_data(self, sender: str, messages: Sequence[PeerMessage], now: Instant) -> None:
-        """Until it trusts its disk, the node is out of reach: it answers no probe either."""
+        """Reject a peer's data requests and ignore its probes, so that the node appears down."""
         self.timers.wanted = True
         for message in messages:
             if isinstance(message, ASKING):
                 self.parts.replica_service.refuse(
                     sender, message.id, FailureKind.UNAVAILABLE, "stale-disk check in progress"
                 )
-        self._handle(sender, [one for one in messages if isinstance(one, WITHOUT_DATA)], now)
+        self._handle(
+            sender, [message for message in messages if isinstance(message, WITHOUT_DATA)], now
+        )
 
     # ------------------------------------------------------------ clients
 
     def on_client_requests(
         self, client: bytes, requests: list[ClientRequest], now: Instant
     ) -> None:
-        """Handle every request of a client's frame: its puts together, and then its gets."""
+        """Handle the requests in a client's frame, with puts and then gets processed as groups."""
         if not self._serves_data:
             requests = self._refuse_data(client, requests)
         puts: list[ClientPut] = []
@@ -396,20 +402,20 @@ class Node:
             self._routing.on_client_requests(client, gets, now)
 
     def _refuse_data(self, client: bytes, requests: list[ClientRequest]) -> list[ClientRequest]:
-        """Refuse what needs the disk, definitely; the other requests."""
+        """Reject the requests that need the node's data, and return the remaining requests."""
         others: list[ClientRequest] = []
         for request in requests:
             if isinstance(request, DATA_REQUESTS):
-                refused = refusal(
+                rejection = refusal(
                     request, self._ring.name, knows_ring=self.knows_ring, outside=self._outside
                 )
-                self.outbox.reply(client, refused)
+                self.outbox.reply(client, rejection)
             else:
                 others.append(request)
         return others
 
     def snapshot(self, now: Instant) -> NodeSnapshot:
-        """What this node says of itself."""
+        """Return a snapshot of this node's status."""
         parts = self.parts
         snapshot = snapshot_of(
             parts.ring,
@@ -431,7 +437,7 @@ class Node:
         return snapshot
 
     def check_invariants(self) -> None:
-        """Assert what must hold between turns; for tests and simulation."""
+        """Assert the invariants that hold between turns. Used by tests and the simulation."""
         self.outbox.trace.check_invariants()
         self._membership.check_invariants()
         self._in_flight.check_invariants()

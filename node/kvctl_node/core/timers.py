@@ -1,13 +1,16 @@
-"""What a node does by itself, when its time has come: the last step of a turn.
+"""Timer-driven work, which runs as the last step of a turn.
 
-Probes, votes, comparisons, hints, reaping and deadlines all have timers, and so have some parts of
-the process around the node. To ask each of them costs a fifth of a small turn. So while only puts
-and gets come in, they are asked when one is due, and every `INTERVAL_S` for the deadlines of new
-requests.
+Probes, consensus, anti-entropy, hinted handoff, tombstone GC and request deadlines all have timers,
+as do some runtime components. Polling them all costs a fifth of a small turn. While the node
+receives only puts and gets, it therefore polls only when a timer is due, and every `INTERVAL_S` to
+pick up the deadlines of new requests.
 
-Any other message may leave a part with a next step to take at once, and so does a timer that has
-woken the node: then they are asked in that very turn. So does a put or get that finds a damaged
-record: what becomes of it has to be durable before anybody is answered.
+The timers are polled in the current turn in three other cases:
+
+* Any other message arrived, because it may have created work that is due immediately.
+* A timer woke the node.
+* A put or get found a corrupt record. The recovery state must be durable before any response is
+  sent.
 """
 
 from __future__ import annotations
@@ -20,34 +23,34 @@ from kvctl_node.core.wiring import NodeParts
 from kvctl_node.ports import Instant
 
 INTERVAL_S = 0.02
-"""How often timers are looked at while there are only puts and gets to handle."""
+"""The polling interval for timers while the node handles only puts and gets."""
 
 
 class Timed(Protocol):
-    """A part that has something to do at times."""
+    """A component with timer-driven work."""
 
     def on_tick(self, now: Instant) -> None:
-        """Do what is due, if anything."""
+        """Perform any work that is due."""
 
     def next_s(self) -> float:
-        """When that is, on the monotonic clock; infinity for never."""
+        """Return the monotonic time at which work is next due, or infinity if there is none."""
 
 
 class Timers:
-    """The timers of all parts of a node."""
+    """The scheduler that polls the timers of all components of a node."""
 
     def __init__(self, parts: NodeParts, lose: Callable[[str, str, Instant], None]) -> None:
-        """`lose` is told of each peer that fell silent, and why that is thought."""
+        """Create the scheduler. `on_peer_lost` receives each peer that times out, and a reason."""
         self.wanted = True
-        """Whether this turn has to look at them, whatever the time."""
+        """Whether to poll the timers in this turn even if none is due."""
         self.has_looked = True
-        """Whether the last turn did. Then the storage and the process are looked after, too."""
+        """Whether the last turn polled the timers. If so, the runtime also does its upkeep."""
         self.knows_ring = False
-        """Without the ring nobody knows whose the data is, and it is left alone."""
+        """Whether the ring is known. Until then, no background task touches the data."""
         self.of_process: Sequence[Timed] = ()
-        """They come first."""
+        """Timers of runtime components, which are polled first."""
         self.look_s = -math.inf
-        """When to look again: one is due then, or `INTERVAL_S` has passed."""
+        """Monotonic time of the next poll: when a timer is due, or after `INTERVAL_S`."""
         self._lose = lose
         self._agreement, self._membership = parts.agreement, parts.membership
         self._requests, self._screening = parts.requests.in_flight, parts.screening
@@ -60,12 +63,12 @@ class Timers:
         self._shared, self._doubted = parts.replica.shared, parts.replica.doubted
 
     def on_tick(self, now: Instant, *, woken: bool = False) -> None:
-        """Do whatever has fallen due, if it is time to look. HOT PATH.
+        """Run the work that is due, if this turn needs to poll the timers. HOT PATH.
 
-        `woken`: nothing came in, so a timer has woken the node.
+        `woken` is true if the turn has no input, which means that a timer woke the node.
         """
-        is_time = woken or now.monotonic_s >= self.look_s
-        self.has_looked = is_time or self.wanted or self._doubted.is_news
+        is_due = woken or now.monotonic_s >= self.look_s
+        self.has_looked = is_due or self.wanted or self._doubted.is_news
         if not self.has_looked:
             return
         self.wanted, self.look_s = False, now.monotonic_s + INTERVAL_S
@@ -77,7 +80,7 @@ class Timers:
             self._requests.on_tick(now)
             if self._screening.active:
                 self._screening.on_tick(now)
-            if not self._screening.active:  # it may have ended just now
+            if not self._screening.active:  # The scrub may have just finished.
                 for part in self._of_a_trusted_disk:
                     part.on_tick(now)
         if now.monotonic_s >= self._membership.next_s():
@@ -86,7 +89,7 @@ class Timers:
             self._shared.nobody_keeps_hints = self._membership.nobody_keeps_hints
 
     def next_s(self) -> float:
-        """When there is something to do next, on the monotonic clock."""
+        """Return the monotonic time at which the earliest timer is due."""
         parts = list(self.of_process)
         if self.knows_ring:
             parts.append(self._requests)

@@ -1,7 +1,7 @@
-"""Builds the parts of a node, and gives each of them what it uses.
+"""Construction and dependency injection for the components of a node.
 
-A part gets other parts only through its constructor. They are built from the bottom up: a part can
-use only those built before it.
+A component receives its dependencies only through its constructor. Components are built bottom-up,
+so each can depend only on those built before it.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ from kvctl_node.topology.initial import founding_map
 
 
 class RequestParts:
-    """What coordinates requests."""
+    """The components that coordinate client requests."""
 
     def __init__(
         self,
@@ -56,18 +56,18 @@ class RequestParts:
         identity: NodeIdentity,
         rng: random.Random,
     ) -> None:
-        chooser = CenterSlotChooser if here.ring.centers else SlotChooser
-        slots = chooser(here.ring, here.liveness, here.quorum)
+        planner_class = CenterSlotChooser if here.ring.centers else SlotChooser
+        planner = planner_class(here.ring, here.liveness, here.quorum)
         self.observer = here.observer
         self.in_flight = RequestsInFlight(unanswered_max=here.limits.requests_in_flight_max)
-        checks = RequestChecks(here, self.in_flight)
+        validator = RequestChecks(here, self.in_flight)
         self.routing = Routing(
-            here, identity, slots, checks, self.in_flight, membership.detector, rng
+            here, identity, planner, validator, self.in_flight, membership.detector, rng
         )
 
 
 class NodeParts:
-    """Everything that `Node` routes messages and deadlines to."""
+    """All components to which `Node` dispatches messages and timer ticks."""
 
     def __init__(
         self,
@@ -93,7 +93,7 @@ class NodeParts:
         self.handoff = handoff = HintedHandoff(ring, storage, liveness, outbox, limits, timing)
         merkle = MerkleTree(config.partitions)
         self.replica = replica = Replica(ring, storage, identity, limits, timing, outbox, merkle)
-        self.strays = strays = StrayCopies(ring, replica, handoff, liveness, outbox, timing)
+        self.strays = cleanup = StrayCopies(ring, replica, handoff, liveness, outbox, timing)
         self.membership = Membership(
             config,
             identity,
@@ -102,10 +102,10 @@ class NodeParts:
             liveness,
             outbox,
             rng,
-            keeps_foreign=lambda: handoff.count > 0 or not strays.is_clean,
+            keeps_foreign=lambda: handoff.count > 0 or not cleanup.is_clean,
         )
-        self.filling = filling = Filling(ring, quorum, replica, outbox)
-        progress = OwnProgress(replica, filling, handoff, strays)
+        self.filling = rebuild = Filling(ring, quorum, replica, outbox)
+        progress = OwnProgress(replica, rebuild, handoff, cleanup)
         self.agreement = Agreement(identity, chain, storage, outbox, rng, progress)
         self.replica_service = ReplicaService(ring, replica, handoff, outbox, self.membership.clock)
         self.reaping = TombstoneReaping(config, ring, replica, liveness, outbox, rng)
@@ -117,18 +117,18 @@ class NodeParts:
             liveness,
             outbox,
             rng,
-            filling=filling,
-            quarantine=Quarantine(ring, replica, liveness, outbox, filling),
+            filling=rebuild,
+            quarantine=Quarantine(ring, replica, liveness, outbox, rebuild),
         )
-        observer = Observer(
+        tracer = Observer(
             identity.name, outbox, self.membership.clock, one_in=config.tracing.one_in
         )
-        here = CoordinatingNode(config, ring, quorum, liveness, replica, handoff, outbox, observer)
+        here = CoordinatingNode(config, ring, quorum, liveness, replica, handoff, outbox, tracer)
         self.requests = RequestParts(here, self.membership, identity, rng)
 
 
 def offer_commands(parts: NodeParts, admin: AdminCommands) -> None:
-    """Let operators ask the parts of a node."""
+    """Register the gossip, tracing, topology and anti-entropy admin commands."""
     liveness = parts.membership.liveness
     admin.register(GOSSIP, lambda _, now: belief_row(parts.membership, now))
     admin.register(OPERATIONS, parts.requests.observer.on_operations)

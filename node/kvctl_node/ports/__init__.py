@@ -1,8 +1,8 @@
-"""Where the protocol core touches the world.
+"""The interfaces between the protocol core and the outside world.
 
-* `interfaces`: what it needs: a clock, and storage. The names here are those.
-* `outbox`: what a turn wants sent.
-* `admin_commands`: what operators ask of its parts.
+* `storage`: the storage engine, the clock and the input of a turn. Re-exported here.
+* `outbox`: the messages and events that a turn produces.
+* `admin_commands`: the registry of admin commands.
 """
 
 from kvctl_node.ports.storage import (

@@ -1,8 +1,9 @@
-"""Operators' commands to a running node, by name.
+"""The registry of admin commands for a running node.
 
-Each part of a node registers its own commands ("gossip", "hints", "repair"). A handler takes the
-command's arguments as a Struct and returns the answer as a Struct
-(`kvctl_node.protocol.admin_messages`). If it raises a `StoreError`, the operator sees its message.
+Each component registers its own commands, such as "gossip", "hints" or "repair". A handler takes
+the arguments as a Struct and returns the result as a Struct (see
+`kvctl_node.protocol.admin_messages`). If the handler raises a `StoreError`, the operator sees the
+error's message.
 """
 
 from __future__ import annotations
@@ -22,14 +23,14 @@ Answer = TypeVar("Answer")
 
 
 class _Registered(msgspec.Struct, frozen=True):
-    """A command, and what it does here."""
+    """An admin command and its handler."""
 
     command: AdminCommand[Any, Any]
     handler: Callable[[Any, Instant], Any]
 
 
 class AdminCommands:
-    """The commands this node understands."""
+    """The admin commands that this node supports, indexed by name."""
 
     def __init__(self) -> None:
         self._commands: dict[str, _Registered] = {}
@@ -39,12 +40,12 @@ class AdminCommands:
         command: AdminCommand[Arguments, Answer],
         handler: Callable[[Arguments, Instant], Answer],
     ) -> None:
-        """Offer a command."""
+        """Register the handler for `command`, which must not have one yet."""
         assert command.name not in self._commands, f"{command.name} is registered twice"
         self._commands[command.name] = _Registered(command, handler)
 
     def run(self, request: ClientAdmin, now: Instant) -> AdminDone | Failed:
-        """Run a command; an unknown one, or one that refuses, answers with the reason."""
+        """Run a command and return its result, or `Failed` if it is unknown or rejected."""
         registered = self._commands.get(request.command)
         if registered is None:
             known = ", ".join(sorted(self._commands))
@@ -56,16 +57,16 @@ class AdminCommands:
             )
         try:
             arguments = _read(registered.command, request.arguments)
-            answer = registered.handler(arguments, now)
-            return AdminDone(request.id, msgspec.to_builtins(answer, builtin_types=(bytes,)))
+            result = registered.handler(arguments, now)
+            return AdminDone(request.id, msgspec.to_builtins(result, builtin_types=(bytes,)))
         except StoreError as error:
-            is_passing = isinstance(error, UnavailableError)
-            kind = FailureKind.UNAVAILABLE if is_passing else FailureKind.INVALID
+            is_transient = isinstance(error, UnavailableError)
+            kind = FailureKind.UNAVAILABLE if is_transient else FailureKind.INVALID
             return Failed(request.id, kind, error.message, error.hint)
 
 
 def _read(command: AdminCommand[Arguments, Any], arguments: dict[str, Any]) -> Arguments:
-    """The arguments of a command. Raises `InvalidRequestError` if they do not fit it."""
+    """Convert `arguments` to the command's argument type, or raise `InvalidRequestError`."""
     try:
         return msgspec.convert(arguments, command.arguments, builtin_types=(bytes,))
     except msgspec.ValidationError as error:

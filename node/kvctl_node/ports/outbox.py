@@ -1,7 +1,7 @@
-"""What a turn wants sent: filled by the protocol core, flushed by the runtime after the commit.
+"""The output buffer of a turn, filled by the protocol core and flushed by the runtime.
 
-All messages of one turn to one destination travel in one frame. They are sent only after everything
-that the turn stored is durable ("persist, then send").
+All messages from one turn to the same destination travel in a single frame. The runtime sends them
+only after the turn's writes are durable ("persist, then send").
 """
 
 from __future__ import annotations
@@ -18,21 +18,21 @@ from kvctl_node.protocol.peer_messages import PeerMessage
 
 
 def names_of(keys: Sequence[bytes]) -> list[str]:
-    """Keys as an event names them: the first few."""
+    """Return the first `KEYS_NAMED_MAX` keys as text, for use in an event."""
     return [key.decode("utf-8", "replace") for key in keys[:KEYS_NAMED_MAX]]
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):
-    """Something worth telling people: one line of `kvctl events`, one fact for the dashboard."""
+    """An event for `kvctl events` and the dashboard, before the runtime adds its metadata."""
 
     kind: str
     fields: dict[str, Any]
     clock: dict[str, int] = {}
-    """{node: events that came before or are this one} (`kvctl_node.protocol.event_clock`)."""
+    """The event's vector clock (see `kvctl_node.protocol.event_clock`)."""
 
 
 KEYS_NAMED_MAX: Final = 16
-"""The most keys that one event names."""
+"""Maximum number of keys listed in one event."""
 _BURST: Final = 64.0
 _EVENTS_PER_SKIP_REPORT: Final = 4
 """Skipped writes are reported at a fraction of the sampling rate, to keep the cost low."""
@@ -40,27 +40,32 @@ _SKIP_REPORT_INTERVAL_MAX_S: Final = 2.0
 
 
 class Outbox:
-    """Messages by destination, in the order they were added, and events."""
+    """The events and outgoing messages of a turn. Messages are queued in order per destination."""
 
     def __init__(
         self, trace: TraceClock | None = None, *, first_id: int = 1, told_per_s: int = 16
     ) -> None:
-        """`told_per_s`: events about single writes that each of three nodes records, after a burst;
-        0: all of them."""
+        """Create an empty outbox.
+
+        `write_events_per_s` limits the rate of per-write events after an initial burst. The limit
+        is per node in a three-node cluster, and 0 disables it.
+        """
         self.trace = trace or TraceClock()
-        """Counts the events; every peer frame carries it."""
+        """The vector clock of this node's events, which is attached to every peer frame."""
         self.ring_epoch = 0
-        """The epoch of the ring in force, which every peer frame carries, too."""
+        """The epoch of the active ring, which is attached to every peer frame."""
         self.next_id: Callable[[], int] = count(first_id).__next__
-        """The id of a message that asks for an answer. It is unique over restarts, so that a late
-        answer to an earlier process matches nothing."""
+        """Generator of request message IDs.
+
+        IDs are unique across restarts, so a late response to an earlier process matches nothing.
+        """
         self.to_peers: dict[str, list[PeerMessage]] = {}
         self.to_clients: dict[bytes, list[ReplyMessage]] = {}
         self.events: list[Event] = []
         self._told_per_s = self._own_told_per_s = float(told_per_s)
         self._told_left, self._told_s = _BURST, 0.0
         self._silent_until_s = 0.0
-        """No write is told of before; 0 if one may be at once."""
+        """Monotonic time before which no per-write event is recorded, or 0 if not throttled."""
         self.skipped_writes = 0
         """Coordinated writes that got no `key_written` event and have not been reported yet."""
         self.skip_report_s = 0.0
@@ -76,38 +81,39 @@ class Outbox:
             self.to_peers.setdefault(peer, []).append(message)
 
     def reply(self, client: bytes, message: ReplyMessage) -> None:
-        """Queue an answer for a client, known by its socket identity."""
+        """Queue a response for the client with the given socket identity."""
         self.to_clients.setdefault(client, []).append(message)
 
     def reply_all(self, client: bytes, messages: list[ReplyMessage]) -> None:
-        """Queue answers for one client, if there are any."""
+        """Queue several responses for one client. An empty list is ignored."""
         if messages:
             self.to_clients.setdefault(client, []).extend(messages)
 
     def record(self, kind: str, **fields: Any) -> None:
-        """Queue an event; the runtime adds time, node and sequence number."""
+        """Queue an event. The runtime adds the time, node name and sequence number."""
         self.events.append(Event(kind, fields, self.trace.advance()))
 
     def share_telling(self, nodes: int) -> None:
-        """More than three nodes tell as many writes together as three do.
+        """Scale this node's write event rate so that a large cluster logs no more than three nodes.
 
-        Every event changes the clock that all frames carry from then on, to all nodes.
+        Events are costly in large clusters because each one changes the clock that is sent to every
+        peer.
         """
         self._own_told_per_s = self._told_per_s * min(1.0, 3 / nodes)
         self._silent_until_s = 0.0
 
     def may_tell(self, now_s: float) -> bool:
-        """Whether another event about a single write may be recorded, at that monotonic time.
+        """Return whether to record an event for a write at monotonic time `now_s`.
 
-        A few writes are all recorded. Of many writes only a few a second are, so that events cost
-        little; unless all are wanted.
+        A token bucket admits every write of a short burst, but only a few per second under
+        sustained load, which keeps events cheap. If the limit is disabled, all writes are admitted.
         """
         if now_s < self._silent_until_s:
             return False
         if not self._told_per_s:
             return True
-        left = self._told_left + max(0.0, now_s - self._told_s) * self._own_told_per_s
-        self._told_left, self._told_s = min(_BURST, left) - 1.0, max(now_s, self._told_s)
+        tokens = self._told_left + max(0.0, now_s - self._told_s) * self._own_told_per_s
+        self._told_left, self._told_s = min(_BURST, tokens) - 1.0, max(now_s, self._told_s)
         if self._told_left < 1.0:
             self._silent_until_s = now_s + (1.0 - self._told_left) / self._own_told_per_s
         return True
@@ -124,7 +130,7 @@ class Outbox:
             self.skip_report_s = now_s + min(interval_s, _SKIP_REPORT_INTERVAL_MAX_S)
 
     def clear(self) -> None:
-        """Forget everything: it was flushed, or must never be sent."""
+        """Discard all queued output, either after a flush or because it must never be sent."""
         self.to_peers = {}
         self.to_clients = {}
         self.events = []

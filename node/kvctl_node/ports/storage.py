@@ -1,9 +1,9 @@
-"""The ports of the protocol core: what it needs from the world, as narrow interfaces.
+"""The storage, clock and input interfaces that the protocol core depends on.
 
-The core (all of `kvctl_node` but `runtime/` and `storage/`) is a pure state machine. It is
-handed the time as an `Instant` with every input, stores through a `StorageEngine`, and leaves what
-it wants sent in an `Outbox`. Each port has a real implementation and one for tests; the contract
-suites in `tests/contracts` run the same tests on all of them.
+The core (all of `kvctl_node` except `runtime/` and `storage/`) is a pure state machine. It receives
+the time as an `Instant` with every input, persists data through a `StorageEngine`, and queues its
+output in an `Outbox`. Each interface has a real implementation and a simulated one, and the
+contract suites in `tests/contracts` run the same tests against both.
 """
 
 from __future__ import annotations
@@ -20,55 +20,57 @@ from kvctl_node.ring.partitioner import PlacedKeys
 
 
 class Instant(msgspec.Struct, frozen=True, gc=False):
-    """One reading of both clocks, taken once per turn of the loop."""
+    """A reading of the monotonic and wall clocks, taken once per turn."""
 
     monotonic_s: float
-    """Seconds on a clock that never jumps: timers and timeouts."""
+    """Monotonic time in seconds, used for timers and timeouts."""
     wall_ms: int
-    """Milliseconds since the Unix epoch: stamps, and deadlines that travel between processes."""
+    """Milliseconds since the Unix epoch, used for timestamps and cross-process deadlines."""
 
 
 class Arrivals(NamedTuple):
-    """What came in since the last turn, in the order in which a turn takes it."""
+    """The input received since the last turn, in the order in which a turn processes it."""
 
     links: Sequence[tuple[str, bool]] = ()
-    """(peer, whether the connection was opened or lost)."""
+    """Connection changes, as (peer, is connected) pairs."""
     frames: Sequence[PeerFrame] = ()
     requests: Sequence[tuple[bytes, list[ClientRequest]]] = ()
-    """(client, requests) for each of its frames."""
+    """One (client, requests) pair per client frame."""
 
 
 class Clock(Protocol):
-    """Where instants come from: the operating system, or a simulation."""
+    """A time source: the operating system or a simulation."""
 
     def now(self) -> Instant: ...
 
 
 class Hint(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A note in a record: its copy is still to be brought to `target`, which has missed it.
+    """A marker in a record indicating that `target` missed a write and still needs the record.
 
-    `counted` hints stood in for an acknowledgement, so they are kept until delivered; the others
-    only save repair some work and may expire.
+    A `counted` hint counted toward a write quorum, so it is kept until it is delivered. Other hints
+    only save repair work and may expire.
     """
 
     target: str
     number: int
-    """Its place in the queue of the target."""
+    """The hint's sequence number in the target's queue."""
     since_ms: int
-    """Wall-clock time of the first write that was missed."""
+    """Wall-clock time of the first write that the target missed."""
     size_bytes: int
-    """Of the object, when the hint was left."""
+    """Size of the object when the hint was stored."""
     counted: bool
 
 
 class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A replica's copy of one key, as the storage engine keeps it.
+    """The data that a replica stores for one key.
 
-    `content` is the canonical encoding of the object (causal context and siblings), the same bytes
-    at every replica that holds the same versions; `digest` is its 16-byte hash. `recent` is the
-    encoded list of recently applied request ids. The rest is local: never replicated, hashed or
-    compared. `my_actor` is the actor under which this very copy mints dots, "" until it coordinates
-    a put; `hints` say who is still to get the copy.
+    `content` is the canonical encoding of the object (causal context and siblings), so replicas
+    with the same versions have the same bytes. `digest` is the 16-byte hash of `content`, and
+    `recent` is the encoded `IdempotencyLog`.
+
+    The other fields are local and are never replicated, hashed or compared. `my_actor` is the actor
+    under which this replica creates dots for the key, or "" until it coordinates a put. `hints`
+    lists the nodes that still need the record.
     """
 
     content: bytes
@@ -79,14 +81,14 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Position(NamedTuple):
-    """A place in the (partition, key) order in which every replica scans."""
+    """A position in the (partition, key) order in which all replicas scan."""
 
     partition: int
     key: bytes
 
 
 class StoredEntry(NamedTuple):
-    """One key of a scan page."""
+    """A record returned by a scan, with its partition and key."""
 
     partition: int
     key: bytes
@@ -94,9 +96,9 @@ class StoredEntry(NamedTuple):
 
 
 class ScanPage(msgspec.Struct, frozen=True):
-    """A page of a scan: `entries` in order; `next` is where to go on, None at the end.
+    """One page of a scan, in order. `next` is the start of the next page, or None at the end.
 
-    Everything the engine holds between the start asked for and `next` is in `entries`.
+    `entries` contains every record between the requested start and `next`.
     """
 
     entries: Sequence[StoredEntry]
@@ -104,7 +106,7 @@ class ScanPage(msgspec.Struct, frozen=True):
 
 
 class HintedKey(NamedTuple):
-    """One place in the queue of a target."""
+    """An entry in a target's hint queue."""
 
     number: int
     partition: int
@@ -113,74 +115,80 @@ class HintedKey(NamedTuple):
 
 
 class HintQueue(msgspec.Struct, frozen=True):
-    """What is kept for one target."""
+    """Summary statistics of the hint queue for one target."""
 
     target: str
     hints: int
     bytes: int
-    """Size of the objects."""
+    """Total size of the hinted objects."""
     oldest_ms: int
     """Wall-clock time of the oldest hint."""
 
 
 class HintQueues(Protocol):
-    """The keys whose records have hints, by target, in the order in which these were left.
+    """Per-target FIFO queues of the keys that have hints.
 
-    Changed in the same transactions as the records, which have the hints themselves.
+    The hints themselves are stored in the records. The queues are an index that is updated in the
+    same transactions.
     """
 
     def add(
         self, target: str, partition: int, key: bytes, *, size_bytes: int, since_ms: int
     ) -> int:
-        """Put a key at the end of a queue; returns its number there."""
+        """Append a key to the queue for `target` and return its sequence number."""
 
     def remove(self, target: str, number: int) -> None:
-        """Take a key out of a queue."""
+        """Remove the entry with sequence number `number` from the queue for `target`."""
 
     def page(self, target: str, after: int, limit: int) -> Sequence[HintedKey]:
-        """Up to `limit` keys of a queue with numbers after `after`, as of the last commit, without
-        those removed since."""
+        """Return up to `limit` entries whose sequence numbers are greater than `after`.
+
+        The result reflects the last commit, minus any entries removed since.
+        """
 
     def queues(self) -> Sequence[HintQueue]:
-        """One entry per target that is to get something, by target. Reads all: for the start,
-        before any turn."""
+        """Return a summary of each non-empty queue, sorted by target.
+
+        This method reads every entry, so call it only at startup, before the first turn.
+        """
 
 
 class StorageEngine(Protocol):
-    """Durable map (partition, key) → Record. One thread calls it; nothing here blocks for long.
+    """A durable map from (partition, key) to `Record`.
 
-    A key always comes with the same partition, for its hash decides it; the two together give the
-    order of a scan.
+    All methods are called from a single thread, and none blocks for long. A key's hash determines
+    its partition, and scans are ordered by (partition, key).
 
-    A turn's writes (`put`, `drop`, `note_conflict`, `set_metadata`, and those to `hints`) are
-    visible at once and durable when `commit` returns: all of them or, after a crash, none.
+    The writes of a turn (`put`, `drop`, `note_conflict`, `set_metadata` and changes to `hints`) are
+    visible immediately and durable once `commit` returns. After a crash, either all of them are
+    present or none.
     """
 
     @property
     def hints(self) -> HintQueues:
-        """Which records are still to be brought to other nodes."""
+        """The queues of keys that await hinted handoff."""
 
     @property
     def conflicted(self) -> Set[bytes]:
-        """Keys noted to have siblings here: the same set for the engine's life, right at once."""
+        """A live view of the keys marked as having siblings. Always the same set object."""
 
     def note_conflict(self, key: bytes, *, conflicted: bool) -> None:
-        """The copy of a key, stored or dropped in this turn, got siblings or lost them."""
+        """Mark whether a key that was stored or dropped in this turn has siblings."""
 
     def get(self, partition: int, key: bytes) -> Record | None:
-        """The newest record, or None. Raises `CorruptRecordError` rather than guess."""
+        """Return the key's newest record or None. Raises `CorruptRecordError` if unreadable."""
 
     def may_hold(self, placed: PlacedKeys) -> Collection[int]:
-        """Which of these keys, by index, may have a record; all others certainly have none."""
+        """Return the indices of the keys that may have a record. The others definitely do not."""
 
     def put(self, partition: int, key: bytes, record: Record) -> None:
-        """Replace the record of a key."""
+        """Insert or replace the record for a key."""
 
     def put_new(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
-        """Set the records of different keys, which `may_hold` has left out."""
+        """Insert records for distinct keys that `may_hold` has reported as absent."""
 
     def drop(self, partition: int, key: bytes) -> None:
-        """Forget this copy (reaped or moved away). The caller raised the actor epoch before."""
+        """Remove a reaped or moved record. The caller must raise the actor epoch first."""
 
     def scan(
         self,
@@ -191,48 +199,51 @@ class StorageEngine(Protocol):
         bytes_max: int,
         prefix: bytes = b"",
     ) -> ScanPage:
-        """Records with start <= (partition, key) and partition < stop_partition, in order.
+        """Return the records from `start` (inclusive) up to `stop_partition` (exclusive).
 
-        Only of keys that begin with `prefix`, which is sought in each partition. At most `limit`
-        entries and, after the first, at most `bytes_max` bytes of content.
-        Raises `CorruptRecordError`.
+        Only keys that start with `prefix` are returned; the engine seeks to the prefix in each
+        partition. The page has at most `limit` entries and, after the first entry, at most
+        `bytes_max` bytes of content. Raises `CorruptRecordError`.
         """
 
     def metadata(self, name: str) -> bytes | None:
-        """A small durable value of this node ("storage_uuid", "generation", ...)."""
+        """Return a node metadata value such as "storage_uuid" or "generation", or None if unset."""
 
     def set_metadata(self, name: str, value: bytes) -> None:
         """Set a metadata value, as part of this turn's transaction."""
 
     def sync(self) -> None:
-        """Have this turn's commit reach the medium, whatever the durability is."""
+        """Force this turn's commit to be synced to disk, regardless of the durability setting."""
 
     def holes(self) -> frozenset[int] | None:
-        """Partitions in which something cannot be read, by `stats().corrupt_sstables`; None while
-        that is being found out."""
+        """Return the partitions with unreadable data, or None while they are being determined.
+
+        The unreadable data is in the SSTables listed in `stats().corrupt_sstables`.
+        """
 
     def forget_quarantined(self, partitions: Collection[int]) -> None:
-        """Give up what is damaged: its keys are then missing, not unreadable, and scans go on.
+        """Discard corrupt data, so that its keys read as missing and scans can proceed.
 
-        The caller raised the actor epoch and marked these partitions as being rebuilt, in this turn
-        or before. What can be read stays. Takes effect after the turn's commit, and not at all if
-        there are `holes` outside them; `stats().corrupt_sstables` is empty when it is done.
+        The caller must have raised the actor epoch and marked `partitions` as rebuilding, in this
+        turn or earlier. Readable data is kept. The operation takes effect after the turn's commit,
+        and is skipped if `corrupt_partitions` includes any other partition. It is complete when
+        `stats().corrupt_sstables` is empty.
         """
 
     def accepts_writes(self) -> bool:
-        """False while the disk is full or flushing lags so far behind that memory is at its limit.
+        """Return False if the disk is full or a flush backlog has exhausted the memory limit.
 
-        The coordinator and the replica then refuse new writes (`overloaded`); reads go on. The
-        answer stays the same within a turn.
+        Coordinators and replicas then apply backpressure by rejecting new writes as `overloaded`,
+        while reads continue. The result does not change within a turn.
         """
 
     def commit(self) -> None:
-        """Make the turn's writes durable. Raises `StorageError`; the process must then end."""
+        """Make the turn's writes durable. On `StorageError`, the process must exit."""
 
     def maintain(self) -> bool:
-        """Do a bounded slice of background housekeeping; True if more is waiting right now."""
+        """Do a bounded amount of background maintenance. Return True if more work is ready."""
 
     def stats(self) -> StorageStats: ...
 
     def close(self) -> None:
-        """Finish or abandon background work and release the files; committed data stays."""
+        """Finish or abandon background work and close the files. Committed data is preserved."""

@@ -1,6 +1,6 @@
-"""What people and tools ask a node about itself.
+"""Handlers for status requests and admin commands.
 
-* `requests`: describe, status, change the quorum, run a command.
-* `change_requests`: a plan for other members, the same plan carried out, and how far it has come.
-* `status`: the snapshot behind `kvctl status`, metrics and the dashboard.
+* `handlers`: describe, status, quorum changes and command dispatch.
+* `topology`: planning, starting, canceling and monitoring membership changes.
+* `status`: the snapshot behind `kvctl status`, the metrics and the dashboard.
 """

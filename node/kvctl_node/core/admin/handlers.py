@@ -1,4 +1,4 @@
-"""What clients and operators may ask a node about itself, and change while it runs."""
+"""Handlers for client requests that inspect or reconfigure a running node."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from kvctl_node.topology.addresses import Addresses
 
 
 class OperatorRequests(msgspec.Struct, frozen=True):
-    """Describe, status, live settings, and the commands that other parts register."""
+    """Handlers for describe, status and quorum requests, and for dispatching admin commands."""
 
     config: ClusterConfig
     ring: RingInForce
@@ -50,14 +50,14 @@ class OperatorRequests(msgspec.Struct, frozen=True):
     snapshot: Callable[[Instant], NodeSnapshot]
 
     def register(self) -> None:
-        """Offer the commands that are nobody else's."""
+        """Register the hint and autoscaling commands."""
         self.admin.register(HINTS, self.on_hints)
         self.admin.register(HINTS_HOLD, self.on_hints_hold)
         self.admin.register(HANDOFF, self.on_handoff)
         self.admin.register(AUTOSCALED, self.on_autoscaled)
 
     def on_client_describe(self, client: bytes, request: ClientDescribe, now: Instant) -> None:
-        """Who the members are and who owns what."""
+        """Reply with the ring, the default quorum and the client endpoint of each member."""
         config, quorum = self.config, self.quorum.config
         self.outbox.reply(
             client,
@@ -73,11 +73,11 @@ class OperatorRequests(msgspec.Struct, frozen=True):
         )
 
     def on_client_status(self, client: bytes, request: ClientStatus, now: Instant) -> None:
-        """A snapshot of this node."""
+        """Reply with a snapshot of this node's status."""
         self.outbox.reply(client, StatusDone(request.id, self.snapshot(now)))
 
     def on_client_set_quorum(self, client: bytes, request: ClientSetQuorum, now: Instant) -> None:
-        """Change the default R, W and mode; requests in flight keep what they started with."""
+        """Change the default R, W and quorum mode. Requests in flight are not affected."""
         quorum = QuorumConfig(self.quorum.n, request.r, request.w, request.mode)
         try:
             quorum.validate()
@@ -90,25 +90,25 @@ class OperatorRequests(msgspec.Struct, frozen=True):
         self.outbox.reply(client, QuorumSet(request.id))
 
     def on_client_admin(self, client: bytes, request: ClientAdmin, now: Instant) -> None:
-        """An operator's command to one of this node's parts."""
+        """Run an admin command and reply with its result."""
         self.outbox.reply(client, self.admin.run(request, now))
 
     def on_autoscaled(self, note: AutoscaleNote, now: Instant) -> AutoscaleNote:
-        """Keep a decision that was made outside, among the events of the cluster."""
+        """Record a decision of the external autoscaler in the event log."""
         self.outbox.record("autoscale_decided", **msgspec.structs.asdict(note))
         return note
 
     def on_hints(self, _: object, now: Instant) -> HintsAnswer:
-        """The hints kept here, by target."""
+        """Return a summary of this node's hint queues, one per target."""
         handoff = self.handoff
         return HintsAnswer(queues=handoff.summary(now), dropped=handoff.dropped)
 
     def on_hints_hold(self, arguments: HoldHints, now: Instant) -> HintsAnswer:
-        """Stop deliveries, or with `held` false let them go on."""
+        """Pause hint delivery, or resume it if `held` is false."""
         self.handoff.hold(arguments.held)
         return self.on_hints(arguments, now)
 
     def on_handoff(self, arguments: NoArguments, now: Instant) -> HintsAnswer:
-        """Push hints now instead of at the next interval."""
+        """Start delivering hints now instead of at the next interval."""
         self.handoff.wake()
         return self.on_hints(arguments, now)

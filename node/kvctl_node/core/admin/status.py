@@ -1,9 +1,9 @@
-"""A node's snapshot of itself: the one source of what status, metrics and the dashboard show.
+"""The node's status snapshot, the single source for `kvctl status`, metrics and the dashboard.
 
-Facts the core knows stand here; other parts and the runtime fill in what only they can see.
+This module fills in the fields that the core knows. Other components and the runtime add theirs.
 
-`belief_row` is one row of the belief matrix: what this node thinks of each member. It collects what
-gossip, the failure detector and the node's own identity say, for people and for `kvctl wait`.
+`build_liveness_view` combines gossip, the failure detector and the node's own identity into this
+node's row of the cluster's liveness matrix, which is shown to users and read by `kvctl wait`.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from kvctl_node.topology.active import QuorumDefaults, RingInForce
 
 
 def belief_row(membership: Membership, now: Instant) -> dict[str, MemberBelief]:
-    """What the node thinks of each member, itself and those that left included."""
+    """Return this node's view of every member, including itself and members that have left."""
     gossip, detector = membership.gossip, membership.detector
     own = gossip.own
-    row: dict[str, MemberBelief] = {
+    view: dict[str, MemberBelief] = {
         own.name: MemberBelief(
             state=Belief.UP.value,
             generation=own.generation,
@@ -35,7 +35,7 @@ def belief_row(membership: Membership, now: Instant) -> dict[str, MemberBelief]:
     for name in sorted(detector.watched):
         watch = detector.watched[name]
         member = gossip.members.get(member_id(name)) or Member(member_id(name))
-        row[name] = MemberBelief(
+        view[name] = MemberBelief(
             state=watch.belief.value,
             generation=member.generation,
             heartbeat=member.heartbeat,
@@ -45,8 +45,8 @@ def belief_row(membership: Membership, now: Instant) -> dict[str, MemberBelief]:
             observers=tuple(detector.observers_of(name)),
         )
     for name, generation in sorted(detector.left.items()):
-        row[name] = MemberBelief(state=Belief.LEFT.value, generation=generation)
-    return row
+        view[name] = MemberBelief(state=Belief.LEFT.value, generation=generation)
+    return view
 
 
 def snapshot_of(
@@ -60,7 +60,7 @@ def snapshot_of(
     in_flight: int,
     stale_requests: int,
 ) -> NodeSnapshot:
-    """The node's identity, ring, quorum, peers and storage figures."""
+    """Return a snapshot of the node's identity, ring, quorum, peers and storage statistics."""
     identity, storage, liveness = replica.identity, replica.storage, membership.liveness
     stats = storage.stats()
     return NodeSnapshot(
@@ -97,7 +97,7 @@ def snapshot_of(
 
 
 def _state_of(replica: Replica) -> str:
-    """`ok`, or the one thing an operator has to know first."""
+    """Return the replica's most serious problem, or `ok` if it is healthy."""
     stats = replica.storage.stats()
     if stats.corrupt_sstables:
         return "corrupt"

@@ -1,7 +1,7 @@
-"""What people ask of the members: plans, changes that were planned, and how far one has come.
+"""Admin commands that plan, start, cancel and monitor membership changes.
 
-The node that is asked computes the plan. The version of a plan names the map that it was made from,
-so any node can carry it out as long as that map is in force.
+The node that receives the command computes the plan. A plan's version identifies the topology that
+the plan is based on, so any node can apply the plan while that topology is active.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from kvctl_node.topology.transitions import cancel, declare_lost, force_lost
 
 
 class ChangeRequests(msgspec.Struct, frozen=True):
-    """Answers `changes`, `change`, `cancel` and `lost`."""
+    """Handlers for the `changes`, `change`, `cancel` and `lost` admin commands."""
 
     agreement: Agreement
     ring: RingInForce
@@ -52,50 +52,50 @@ class ChangeRequests(msgspec.Struct, frozen=True):
     addresses: Addresses
 
     def register(self, admin: AdminCommands) -> None:
-        """Offer the commands."""
+        """Register the membership change commands with `admin`."""
         admin.register(CHANGES, self.on_changes)
         admin.register(CHANGE, self.on_change)
         admin.register(CANCEL, self.on_cancel)
         admin.register(LOST, self.on_lost)
 
-    # ------------------------------------------------------------ how far it has come
+    # ------------------------------------------------------------ progress
 
     def on_changes(self, arguments: object, now: Instant) -> ChangesAnswer:
-        """What this node knows of the map, and what it has done for it."""
-        agreement = self.agreement
-        newest = agreement.chain.newest
+        """Return the newest topology known to this node and the node's progress toward it."""
+        consensus = self.agreement
+        newest = consensus.chain.newest
         gaining = self.replica.gaining
         keys, size_bytes = self._held()
         return ChangesAnswer(
-            epoch=agreement.chain.epoch,
+            epoch=consensus.chain.epoch,
             phase=newest.phase.name.lower(),
             pending=newest.has_work,
-            uuid=agreement.uuid,
-            members={one.name: one.uuid for one in newest.members},
-            standing={one.name: one.standing.name.lower() for one in newest.members},
-            lost=tuple(one.name for one in newest.members if one.lost),
-            waits=agreement.waits,
+            uuid=consensus.uuid,
+            members={member.name: member.uuid for member in newest.members},
+            standing={member.name: member.standing.name.lower() for member in newest.members},
+            lost=tuple(member.name for member in newest.members if member.lost),
+            waits=consensus.waits,
             gaining=len(gaining),
             gained=len(self.ring.gained),
             owned=len(self.ring.map.partitions_of(self.ring.name)),
             keys=keys,
             bytes=size_bytes,
-            since_ms=round(max(0.0, now.monotonic_s - agreement.learned_s) * 1000),
+            since_ms=round(max(0.0, now.monotonic_s - consensus.learned_s) * 1000),
             clean=self.strays.is_clean,
-            in_doubt=agreement.chain.in_doubt,
-            removed=agreement.is_removed,
-            may_stop=agreement.may_stop(),
+            in_doubt=consensus.chain.in_doubt,
+            removed=consensus.is_removed,
+            may_stop=consensus.may_stop(),
             lacking=tuple(sorted(gaining)),
             arrived=self.replica.merkle.undeleted_in(gaining),
-            capacities={one.name: one.capacity for one in newest.members},
-            voting=agreement.is_voting,
+            capacities={member.name: member.capacity for member in newest.members},
+            voting=consensus.is_voting,
         )
 
     def _held(self) -> tuple[int, int]:
-        """About how many keys this node holds in what it owns, and the bytes they take.
+        """Return the estimated key count and size in bytes of the ranges that this node owns.
 
-        Storage also counts what is outdated or dropped, until a compaction: its bytes are shared
-        out among all that it counts.
+        The storage statistics include obsolete and dropped records until the next compaction, so
+        the total size is prorated by the share of keys that are owned.
         """
         stats = self.replica.storage.stats()
         owned = self.ring.map.partitions_of(self.ring.name)
@@ -103,24 +103,28 @@ class ChangeRequests(msgspec.Struct, frozen=True):
         stored_bytes = stats.memtable_bytes + stats.sstable_bytes
         return keys, stored_bytes * keys // max(1, stats.keys_estimate)
 
-    # ------------------------------------------------------------ plans
+    # ------------------------------------------------------------ planning
 
     def on_change(self, request: ChangeRequest, now: Instant) -> PlanAnswer:
-        """The plan, begun if its version was given.
+        """Plan a membership change, and start it if `request.commit` is the plan's version.
 
-        Raises `ConfigError`, `InvalidRequestError`, `UnavailableError`.
+        Raises `ConfigError`, `InvalidRequestError` or `UnavailableError`.
         """
         current = self._acting_by()
         _check_known(current, {*request.capacities, *request.remove})
         self._refuse_while_in_doubt(current, request)
-        joiners = [_joining(current, one, is_plan=request.commit is None) for one in request.add]
+        joiners = [
+            _joining(current, member, is_plan=request.commit is None) for member in request.add
+        ]
         self.addresses.expect(joiners)
-        staying = [one for one in current.members if one.name not in request.remove]
+        staying = [member for member in current.members if member.name not in request.remove]
         plan = self._plan(
             current,
             [
-                structs.replace(one, capacity=request.capacities.get(one.name, one.capacity))
-                for one in (*staying, *joiners)
+                structs.replace(
+                    member, capacity=request.capacities.get(member.name, member.capacity)
+                )
+                for member in (*staying, *joiners)
             ],
         )
         version = request.commit
@@ -135,46 +139,52 @@ class ChangeRequests(msgspec.Struct, frozen=True):
         return self._document(plan)
 
     def _plan(self, current: ClusterMap, servers: Sequence[Server]) -> Plan:
-        """The plan, with the R and W that are in force now."""
-        plan, asked = make_plan(current, servers), self.quorum
-        row = current.old
-        if plan.goal.placement.n == row.n and (row.r, row.w) != (asked.r, asked.w):
-            plan = make_plan(current, servers, quorum=asked.config)
+        """Return a plan for moving to `servers`, based on the node's current default R and W."""
+        plan, defaults = make_plan(current, servers), self.quorum
+        placement = current.old
+        if plan.goal.placement.n == placement.n and (placement.r, placement.w) != (
+            defaults.r,
+            defaults.w,
+        ):
+            plan = make_plan(current, servers, quorum=defaults.config)
         return plan
 
     def _acting_by(self) -> ClusterMap:
-        """The newest map, by which this node acts. Raises `UnavailableError`."""
+        """Return the newest topology, or raise `UnavailableError` if it is not active yet."""
         chain = self.agreement.chain
         if chain.in_force is None or chain.in_force is not chain.newest:
             raise UnavailableError("the node is switching to a newer topology", ASK_AGAIN)
         return chain.newest
 
     def _refuse_while_in_doubt(self, current: ClusterMap, request: ChangeRequest) -> None:
-        """Refuse if owners are in doubt: moved partitions are compared with their owners.
+        """Raise `UnavailableError` unless the cluster is healthy enough for the change.
 
-        Data centers in which nothing changes may be away, as long as those who are left can decide,
-        now and after the change.
+        Moved ranges are verified against their replicas, so the replicas must be reachable and
+        authoritative. A data center that the change does not affect may be unreachable, as long as
+        the reachable nodes form a majority both before and after the change.
         """
         members, leaving = current.by_name, request.remove
-        joining = {one.name for one in request.add}
-        centers = {members[name].center for name in (*request.capacities, *leaving)}
-        centers.update(one.center for one in request.add)
-        away = {name for name in members if not self.liveness.can_reach(name)}
-        if any(members[name].center not in centers for name in away):
-            voters = {one.name for one in current.voters}
-            for deciding in (voters, voters.difference(leaving) | joining):
-                self._refuse_without_majority(sorted(deciding), deciding - away)
-        given_up = leaving if request.gives_up and request.commit is None else ()
-        lost = {*current.lost, *given_up}
-        gone = sorted(name for name in away - lost if members[name].center in centers)
-        if gone:
+        joining = {member.name for member in request.add}
+        affected_dcs = {members[name].center for name in (*request.capacities, *leaving)}
+        affected_dcs.update(member.center for member in request.add)
+        unreachable = {name for name in members if not self.liveness.can_reach(name)}
+        if any(members[name].center not in affected_dcs for name in unreachable):
+            voters = {member.name for member in current.voters}
+            for electorate in (voters, voters.difference(leaving) | joining):
+                self._refuse_without_majority(sorted(electorate), electorate - unreachable)
+        force_removed = leaving if request.gives_up and request.commit is None else ()
+        lost = {*current.lost, *force_removed}
+        blocking = sorted(
+            name for name in unreachable - lost if members[name].center in affected_dcs
+        )
+        if blocking:
             hint = "start the stopped nodes first; run `kvctl status` to see their state"
-            if set(gone) <= set(leaving):
+            if set(blocking) <= set(leaving):
                 hint = (
                     "start the stopped nodes so that they can hand off their data, or use --lost "
                     "to force-remove them"
                 )
-            raise UnavailableError(f"cannot reach {', '.join(gone)}", hint)
+            raise UnavailableError(f"cannot reach {', '.join(blocking)}", hint)
         if lost - set(leaving):
             raise UnavailableError(
                 f"the cluster has nodes that are marked as lost: {', '.join(sorted(lost))}",
@@ -184,7 +194,7 @@ class ChangeRequests(msgspec.Struct, frozen=True):
             raise UnavailableError(
                 f"{self.ring.name} is still rebuilding", "run `kvctl wait converged`, then retry"
             )
-        if self.agreement.knows_new_disk and not given_up:
+        if self.agreement.knows_new_disk and not force_removed:
             raise UnavailableError(
                 "a node has a new disk and cannot vote on membership changes yet",
                 "make sure all nodes are running and retry shortly; run `kvctl node changes` to "
@@ -192,21 +202,21 @@ class ChangeRequests(msgspec.Struct, frozen=True):
             )
 
     def _refuse_without_majority(self, voters: Sequence[str], there: Collection[str]) -> None:
-        """Refuse if the members that can be reached could not decide."""
+        """Raise `UnavailableError` if the reachable voters cannot reach consensus."""
         if not can_decide(voters, there):
-            deciding = "make the change from the majority side of the network partition"
+            advice = "make the change from the majority side of the network partition"
             if 2 * len(there) == len(voters):
-                deciding = (
+                advice = (
                     f"make the change from the side that includes {voters[0]}, which breaks the tie"
                 )
             raise UnavailableError(
                 f"membership changes require a majority of the {len(voters)} nodes, but "
                 f"{self.ring.name} can reach only {len(there)}",
-                f"{deciding}; both sides continue to serve data",
+                f"{advice}; both sides continue to serve data",
             )
 
     def _document(self, plan: Plan) -> PlanAnswer:
-        """Keys and bytes are estimated from what this node holds."""
+        """Return the response for a plan, with key and byte counts extrapolated from this node."""
         keys, size_bytes = self._held()
         owned = len(self.ring.map.partitions_of(self.ring.name))
         share = plan.copies / owned if owned else 0.0
@@ -217,15 +227,18 @@ class ChangeRequests(msgspec.Struct, frozen=True):
             moves=plan.copies,
             keys=round(share * keys),
             bytes=round(share * size_bytes),
-            shares={name: ShareChange(*both) for name, both in plan.shares().items()},
+            shares={
+                name: ShareChange(*before_and_after)
+                for name, before_and_after in plan.shares().items()
+            },
             alters=plan.alters,
             quorum=(goal.n, goal.r, goal.w),
         )
 
-    # ------------------------------------------------------------ other steps
+    # ------------------------------------------------------------ cancellation and lost nodes
 
     def on_cancel(self, arguments: NoArguments, now: Instant) -> ChangesAnswer:
-        """Take the change under way back. Raises `InvalidRequestError` if it is too late."""
+        """Roll back the change in progress. Raises `InvalidRequestError` if that is impossible."""
         current = self._acting_by()
         if not current.has_work and self.agreement.is_voting:
             raise InvalidRequestError(
@@ -244,7 +257,7 @@ class ChangeRequests(msgspec.Struct, frozen=True):
         return self.on_changes(arguments, now)
 
     def on_lost(self, request: LostRequest, now: Instant) -> ChangesAnswer:
-        """Propose that these disks never return. Raises `InvalidRequestError`."""
+        """Propose marking nodes as permanently lost. Raises `InvalidRequestError`."""
         current = self._acting_by()
         _check_known(current, (*request.names, *request.new_disks))
         running = [name for name in request.names if self.liveness.can_reach(name)]
@@ -266,14 +279,14 @@ class ChangeRequests(msgspec.Struct, frozen=True):
 
 
 def _check_known(current: ClusterMap, names: Collection[str]) -> None:
-    """Raises `InvalidRequestError` for names that are no members."""
-    strangers = sorted(set(names) - current.by_name.keys())
-    if strangers:
-        raise InvalidRequestError(f"not a member of the cluster: {', '.join(strangers)}")
+    """Raise `InvalidRequestError` if any of `names` is not a member of the cluster."""
+    unknown = sorted(set(names) - current.by_name.keys())
+    if unknown:
+        raise InvalidRequestError(f"not a member of the cluster: {', '.join(unknown)}")
 
 
 def _joining(current: ClusterMap, new: NewMember, *, is_plan: bool) -> Server:
-    """The entry of a server that joins. Raises `InvalidRequestError`."""
+    """Return the topology entry for a joining node, or raise `InvalidRequestError`."""
     if new.name in current.by_name:
         raise InvalidRequestError(f"{new.name} is already a member of the cluster")
     if new.uuid in current.removed:
