@@ -1,26 +1,27 @@
-"""The causal context: the exact set of writes that somebody has seen.
+"""Causal contexts: the exact set of writes that a client or replica has seen.
 
-Every write is named by a *dot* `(actor, counter)`. A context is a set of dots, kept small:
+Every write is identified by a *dot* `(actor, counter)`. A context is a compact set of dots:
 
-    vector    {n1: 4, n2: 1}   stands for n1:1 n1:2 n1:3 n1:4 n2:1
+    vector    {n1: 4, n2: 1}   represents n1:1 n1:2 n1:3 n1:4 n2:1
     detached  {n1:7}           n1:7 without n1:5 and n1:6
 
-A version vector alone could not say "n1:7 but not n1:6", and so the answer to a blind put would
-claim to have seen a sibling that its client never saw, and the client's next put would erase it.
+A version vector alone cannot express "n1:7 but not n1:6". The context returned for a blind put
+would then cover a sibling that the client never saw, and the client's next put would erase that
+sibling.
 
-Entries carry the wall-clock stamp of their dot, for truncation (oldest first). A stamp is set once,
-when the dot is minted, so it is a function of the dot and equal everywhere.
+Each entry carries the wall-clock timestamp of its dot, so that pruning can drop the oldest entries
+first. The timestamp is set once, when the dot is created, so it is the same on every replica.
 
-Invariants: entries are sorted; counters are at least 1; a detached dot is never covered by, nor
-directly next to, the vector (it would have been absorbed). `union` is commutative, associative and
+Invariants: entries are sorted, counters are at least 1, and a detached dot is neither covered by
+nor adjacent to the vector (it would have been absorbed). `union` is commutative, associative and
 idempotent.
 
-**As people see it** a context has one entry per node: `[["n1", 4], ["n2", 1]]`. An actor is a node
-in one of its epochs. A new epoch begins when the node loses copies (`n1#3`, then `n1#7`), so that
-no dot is ever used twice. *Folding* lays a node's epochs end to end: an entry counts all writes of
-earlier epochs that this context knows, plus its own. A newer write thus never shows a smaller
-number, and within one object every dot keeps a number of its own. What was restored from a backup
-(`restored_object`) has no epoch and comes first, by name.
+**Display form.** Users see one entry per node: `[["n1", 4], ["n2", 1]]`. Internally, an actor is a
+node name plus an epoch. A node starts a new epoch when it loses records (`n1#3`, then `n1#7`), so
+that no dot is ever reused. *Folding* concatenates a node's epochs: each counter is offset by the
+number of writes that the context knows from earlier epochs. A newer write therefore never displays
+a smaller number, and the dots of an object remain distinct. Actors restored from a backup (see
+`restore`) have no epoch and come first, ordered by name.
 """
 
 from __future__ import annotations
@@ -31,24 +32,24 @@ from typing import NamedTuple
 import msgspec
 
 Entry = tuple[str, int, int]
-"""(actor, counter, stamp in wall-clock milliseconds)."""
+"""A context entry: (actor, counter, wall-clock timestamp in milliseconds)."""
 
 
 class Dot(NamedTuple):
-    """The name of one write: the counter-th write that `actor` coordinated for the key."""
+    """The unique ID of a write: the `counter`-th write that `actor` coordinated for the key."""
 
     actor: str
     counter: int
 
 
 class CausalContext(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """An immutable set of dots. The empty context has seen nothing."""
+    """An immutable set of dots, stored as a version vector plus detached dots."""
 
     vector: tuple[Entry, ...] = ()
     detached: tuple[Entry, ...] = ()
 
     def covers(self, actor: str, counter: int) -> bool:
-        """Whether the write named by this dot has been seen."""
+        """Return whether this context contains the dot (`actor`, `counter`)."""
         for name, highest, _ in self.vector:
             if name == actor:
                 if counter <= highest:
@@ -57,7 +58,7 @@ class CausalContext(msgspec.Struct, array_like=True, frozen=True, gc=False):
         return any(name == actor and number == counter for name, number, _ in self.detached)
 
     def highest_counter(self, actor: str) -> int:
-        """The highest counter known for an actor, 0 if none: the next dot is one above it."""
+        """Return the highest counter known for `actor`, or 0 if there is none."""
         highest = 0
         for name, counter, _ in self.vector:
             if name == actor:
@@ -69,12 +70,12 @@ class CausalContext(msgspec.Struct, array_like=True, frozen=True, gc=False):
         return highest
 
     def with_dot(self, actor: str, counter: int, stamp_ms: int) -> CausalContext:
-        """This context and one more dot."""
+        """Return a copy of this context with one dot added."""
         if not self.vector and not self.detached:
             entry = ((actor, counter, stamp_ms),)
             return CausalContext(entry) if counter == 1 else CausalContext((), entry)
         if not self.detached:
-            # The usual case, next in line for an actor already known, without sorting anything.
+            # Fast path: the dot directly follows a known actor's entry, so no sort is needed.
             for index, (name, highest, _) in enumerate(self.vector):
                 if name == actor and counter == highest + 1:
                     entry = ((actor, counter, stamp_ms),)
@@ -82,7 +83,7 @@ class CausalContext(msgspec.Struct, array_like=True, frozen=True, gc=False):
         return self.union(CausalContext((), ((actor, counter, stamp_ms),)))
 
     def union(self, other: CausalContext) -> CausalContext:
-        """Everything that either side has seen."""
+        """Return the context that contains the dots of both contexts."""
         if self == other:
             return self
         tops: dict[str, tuple[int, int]] = {}
@@ -90,19 +91,21 @@ class CausalContext(msgspec.Struct, array_like=True, frozen=True, gc=False):
             top = (counter, stamp_ms)
             if top > tops.get(actor, (0, 0)):
                 tops[actor] = top
-        loose: list[Entry] = []
+        detached: list[Entry] = []
         for actor, counter, stamp_ms in sorted({*self.detached, *other.detached}):
             top_counter, top_stamp_ms = tops.get(actor, (0, 0))
             if counter == top_counter + 1 or (counter == top_counter and stamp_ms > top_stamp_ms):
                 tops[actor] = (counter, stamp_ms)
             elif counter > top_counter:
-                if loose and loose[-1][:2] == (actor, counter):
-                    loose.pop()  # the same dot with an older stamp: sorting put it first
-                loose.append((actor, counter, stamp_ms))
-        return CausalContext(tuple((actor, *tops[actor]) for actor in sorted(tops)), tuple(loose))
+                if detached and detached[-1][:2] == (actor, counter):
+                    detached.pop()  # Same dot with an older timestamp, which sorted first.
+                detached.append((actor, counter, stamp_ms))
+        return CausalContext(
+            tuple((actor, *tops[actor]) for actor in sorted(tops)), tuple(detached)
+        )
 
     def check_invariants(self) -> None:
-        """Assert the canonical form; for tests and simulation."""
+        """Assert that the context is in canonical form. Used by tests and the simulation."""
         actors = [entry[0] for entry in self.vector]
         assert actors == sorted(set(actors))
         assert all(counter >= 1 for _, counter, _ in self.vector)
@@ -115,23 +118,23 @@ class CausalContext(msgspec.Struct, array_like=True, frozen=True, gc=False):
 EMPTY_CONTEXT = CausalContext()
 
 
-# ------------------------------------------------------------ as people see it
+# ------------------------------------------------------------ display form
 
 
 @lru_cache(maxsize=64)
 def actor_name(node: str, epoch: int) -> str:
-    """The actor under which a node mints dots in an epoch."""
+    """Return the actor under which `node` creates dots during `epoch`."""
     return f"{node}#{epoch}"
 
 
 def split_actor(actor: str) -> tuple[str, int]:
-    """(node, epoch) of an actor; an actor without epoch counts as epoch 0."""
+    """Split an actor into (node, epoch). The epoch is 0 if the actor has none."""
     node, _, epoch = actor.partition("#")
     return node, int(epoch) if epoch.isdecimal() else 0
 
 
 def fold_version(context: CausalContext) -> list[tuple[str, int]]:
-    """The context as (node, count) pairs, sorted by node."""
+    """Return the context's display form: (node, count) pairs sorted by node."""
     totals: dict[str, int] = {}
     for actor, highest in _highest_by_actor(context).items():
         node, _ = split_actor(actor)
@@ -140,28 +143,29 @@ def fold_version(context: CausalContext) -> list[tuple[str, int]]:
 
 
 def fold_gaps(context: CausalContext) -> list[tuple[str, int, int]]:
-    """(node, first, last) of writes that `fold_version(context)` counts, and the context lacks.
+    """Return the writes that `fold_version` counts but the context does not contain.
 
-    A blind put that is the third of its node has seen neither the first nor the second.
+    Each gap is a (node, first, last) tuple. For example, if a node's third write is a blind put,
+    its context contains neither the first write nor the second.
     """
     gaps = []
     for actor in sorted({name for name, _, _ in context.detached}):
-        node, before = fold_dot(Dot(actor, 0), context)
+        node, offset = fold_dot(Dot(actor, 0), context)
         known = max((highest for name, highest, _ in context.vector if name == actor), default=0)
         for number in sorted(count for name, count, _ in context.detached if name == actor):
             if number > known + 1:
-                gaps.append((node, before + known + 1, before + number - 1))
+                gaps.append((node, offset + known + 1, offset + number - 1))
             known = number
     return gaps
 
 
 def fold_dot(dot: Dot, context: CausalContext) -> tuple[str, int]:
-    """The dot as shown beside `fold_version(context)`: what `--pick n1:3` names."""
+    """Return a dot's display form, consistent with `fold_version` and used by `--pick n1:3`."""
     node, epoch = split_actor(dot.actor)
     earlier = 0
     for actor, highest in _highest_by_actor(context).items():
-        its_node, its_epoch = split_actor(actor)
-        if its_node == node and (its_epoch, actor) < (epoch, dot.actor):
+        other_node, other_epoch = split_actor(actor)
+        if other_node == node and (other_epoch, actor) < (epoch, dot.actor):
             earlier += highest
     return node, earlier + dot.counter
 

@@ -1,9 +1,9 @@
-"""A causal context in a client's hands: opaque, checksummed, bound to its cluster and key.
+"""Context tokens: opaque, checksummed causal contexts that are bound to a cluster and key.
 
-A client sends back the token that it got from a read. A token that was cut, altered, or taken from
-another key or cluster could supersede versions that the client never saw. So it is refused
-(`WrongContextError`). The checksum protects against accidents, not against forgery: a client that
-may put a key may overwrite it anyway.
+A client sends back the token that it received from a read. A token that was truncated, altered or
+taken from another key or cluster could supersede versions that the client never saw, so it is
+rejected with `WrongContextError`. The checksum guards against accidents, not forgery: a client that
+can write a key can overwrite it anyway.
 
     1 byte version | 8 bytes mmh3 of (cluster id, key, context) | the encoded context
 """
@@ -25,12 +25,12 @@ _HINT = "use the context returned by the most recent get or put of this key"
 
 
 def encode_token(context: bytes, *, cluster_id: str, key: bytes) -> bytes:
-    """Wrap an encoded context for a client."""
+    """Wrap an encoded context in a token for a client."""
     return bytes((TOKEN_VERSION,)) + _checksum(context, cluster_id, key) + context
 
 
 def decode_token(token: bytes, *, cluster_id: str, key: bytes) -> CausalContext:
-    """The context in a token; raises `WrongContextError` unless it is whole and of this key."""
+    """Return a token's context. Raises `WrongContextError` if it is corrupt or for another key."""
     if len(token) <= _CHECKSUM_BYTES or token[0] != TOKEN_VERSION:
         raise WrongContextError(
             "the causal context is malformed or comes from an incompatible kvctl version",
@@ -48,12 +48,12 @@ def decode_token(token: bytes, *, cluster_id: str, key: bytes) -> CausalContext:
 
 
 def token_to_text(token: bytes) -> str:
-    """URL-safe base64 without padding: fits in a shell argument and in JSON."""
+    """Encode a token as unpadded URL-safe base64, which is safe in shell arguments and JSON."""
     return base64.urlsafe_b64encode(token).rstrip(b"=").decode()
 
 
 def token_from_text(text: str) -> bytes:
-    """Inverse of `token_to_text`; raises `WrongContextError`."""
+    """Decode the output of `token_to_text`. Raises `WrongContextError` if it is invalid."""
     try:
         return base64.urlsafe_b64decode(text.encode("ascii") + b"=" * (-len(text) % 4))
     except (binascii.Error, ValueError) as error:

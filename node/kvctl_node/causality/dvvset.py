@@ -1,26 +1,40 @@
-"""The stored object: a causal context and the versions that are still alive (siblings).
+"""The stored object: a causal context and its live versions (siblings).
 
-What can happen to it:
+**Differences from DVVSet.** The design is based on the dotted version vector set, but it is not the
+published data structure:
 
-* `put_version`: the coordinating replica mints a new dot for the value. Siblings that the given
-  context covers go; the others stay beside the new one.
-* `replace_version`: the write gets a second dot, which supersedes what has been learnt since.
-* `merge_objects`: a version stays if both sides have it, or if one side has it and the other has
-  never seen it. What one side has seen and no longer has, was superseded. Merging is commutative,
-  associative and idempotent, so replicas converge in whatever order messages arrive.
-* `end_with_their_requests`: a version goes if its request was applied under another dot, too, and
-  has been superseded there.
+* DVVSet keeps a counter and a list of values per actor, and infers each value's dot from its
+  position in the list. Here every sibling carries its dot, and the context is stored separately.
+* A DVVSet context is a plain version vector. Here a context can also contain detached dots, so a
+  put can supersede n1:2 without superseding n1:1 (see `causal_context`).
+* In DVVSet a write has exactly one dot. Here an overwrite can receive a *replacement* dot, and a
+  retried request can be applied under several dots. Both still count as one write.
+* In DVVSet a known dot is either live or superseded. Here it can also be *overtaken*.
+* An actor is a node name plus an epoch, and old vector entries are pruned (see `pruning`).
 
-Two clients put x and y at the same time, at two replicas:
+**Operations**
+
+* `put_version`: the coordinating replica creates a dot for the new value. Siblings that the given
+  context covers are removed, and the others remain.
+* `replace_version`: a write receives a replacement dot, which supersedes versions that the
+  coordinator has discovered since the put.
+* `merge_objects`: a version survives if both sides have it, or if one side has it and the other has
+  never seen it. A version that one side has seen but does not hold was superseded. Merging is
+  commutative, associative and idempotent, so replicas converge regardless of message order.
+* `drop_superseded_attempts`: a version is removed if its request was also applied under another dot
+  that has been superseded.
+
+Suppose that two clients concurrently put x and y at different replicas:
 
     replica n1                         replica n2
     x is n1:1                          y is n2:1                        neither has seen the other
     x n1:1, y n2:1                     x n1:1, y n2:1                   merged: siblings
     c is n1:2, having seen both        c n1:2                           c supersedes x and y
 
-Now both puts are overwrites, and each replica learns of the other's version before it answers. To
-supersede it, the replica gives its own write a second dot. It must not widen the context around the
-first dot: then each write would cover the other, and both values would vanish.
+**Replacement dots.** Now suppose that both puts are overwrites, and that each replica learns of the
+other's version before it responds. To supersede that version, the replica gives its own write a
+second dot. It must not widen the context of the first dot instead, because each write would then
+cover the other and both values would be lost.
 
     replica n1                         replica n2
     x is n1:1                          y is n2:1
@@ -28,48 +42,50 @@ first dot: then each write would cover the other, and both values would vanish.
       and overtakes n2:1                 and overtakes n1:1
     x n1:2, y n2:2                     x n1:2, y n2:2                   merged: no value is lost
 
-Whoever has superseded the first dot of a write has superseded the write. Otherwise an n1:2 that
-arrives late would undo a delete. *Overtaking* a dot is weaker: if that write has a second dot, the
-second one counts. So the life of a write at one replica is:
+A put that supersedes the first dot of a write supersedes the write under both dots. Otherwise, a
+late n1:2 would undo a delete. *Overtaking* a dot is weaker: if the overtaken write has a
+replacement dot, the replacement survives. At each replica, a write moves through these states:
 
-    unknown ▶ alive as n1:1 ▶ overtaken as n1:1 ▶ alive as n1:2 (replaces n1:1) ▶ superseded
+    unknown ▶ live as n1:1 ▶ overtaken as n1:1 ▶ live as n1:2 (replaces n1:1) ▶ superseded
 
-Every step is towards the right, and a merge takes the further one of two; so it is a join.
+Transitions only go to the right, and a merge picks the rightmost of two states, so merging is a
+join.
 
-The encoding is canonical (sorted, deterministic): replicas with the same versions hold the same
-bytes, and their 16-byte digests are equal.
-
-**One request is one write**, under whatever dots it was applied. A client that gets no answer sends
-its request again. If the second coordinator cannot reach the first, it has to mint a dot of its
-own, and the write has two: n1:1, which n1 alone knows, and n2:1.
+**One request is one write**, however many dots it has. A client that gets no response retries its
+request. If the second coordinator cannot reach the first, it must create its own dot. The write
+then has two dots: n1:1, known only to n1, and n2:1.
 
     n1  isolated      n1:1 "old" (request X)
     n2, n3            n2:1 "old" (request X) ── deleted by n2:2 ──▶ n2:2 tombstone
-    n1  comes back    n1:1 is not covered by n2:2: without this rule "old" is alive again
+    n1  comes back    n2:2 does not cover n1:1, so "old" would be resurrected
 
-So the record remembers which requests were applied under which dots (`recent_requests`), and a
-merge closes over it: where one dot of a request was superseded, the others go with it. They become
-*overtaken*: gone, but no evidence against further dots of the request. Only a dot that some put has
-seen is that.
+To prevent this, each record tracks which requests were applied under which dots (see
+`idempotency`). When one dot of a request has been superseded, a merge also removes the request's
+other dots. Those dots become *overtaken*: they are not live, but they do not cause further dots of
+the request to be removed. Only a dot that a put has actually seen does that.
 
-There is one exception. The attempts of an overwrite may have superseded different writes: each
-superseded what its own replicas held. Two requests could then end each other,
+There is one exception. Each attempt of an overwrite supersedes what its own replicas held, so two
+attempts may supersede different writes. Two requests could then eliminate each other, and both
+values would be lost:
 
     n1:  X, superseded by Y        n2:  Y, superseded by X (its second attempt)
 
-and both values would vanish. A later attempt was made after the earlier ones, so when it is
-superseded, they are, too. When an earlier attempt is superseded, a later one is only if it has
-superseded nothing itself, or the very same (`basis`). Here the second attempt of X stays, and Y,
-which it superseded, goes. Where the two attempts found different copies and the first is
-superseded, the second is shown as a sibling: a false one perhaps, never a lost write. For the same
-reason a dot that replaces another is never taken along: it has superseded what it was told of.
+Superseding a later attempt always removes the earlier attempts, since they happened before it.
+Superseding an earlier attempt removes a later one only if the later one superseded nothing, or
+exactly the same versions (`basis`). In the example, the second attempt of X survives and Y is
+removed. If two attempts saw different versions and the first is superseded, the second remains as a
+sibling. It may be a false sibling, but no write is lost. For the same reason, this rule never
+removes a replacement dot, which has superseded the versions reported to its coordinator.
 
-Why no write is lost: let every dot that is gone point to the one that superseded it or, if it went
-with another attempt, to what superseded that. Each arrow leads to a dot that was minted later, so
-they end at one that is alive.
+**Why no write is lost.** Let every removed dot point to the dot that superseded it or, if it was
+removed along with another attempt, to the dot that superseded that attempt. Each pointer leads to a
+dot that was created later, so every chain ends at a live dot.
 
-Each rule only ever moves dots from alive to overtaken, on conditions that stay true once they are;
-so closing is a closure operator, and merging with it is still a join.
+These rules only move dots from live to overtaken, under conditions that remain true once they hold.
+Applying them is therefore a closure operator, and the merge remains a join.
+
+The encoding is canonical (sorted and deterministic), so replicas with the same versions hold the
+same bytes and have the same 16-byte digest.
 """
 
 from __future__ import annotations
@@ -89,7 +105,7 @@ TOMBSTONE: Final = None
 
 
 class Sibling(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """One live version: its dot, its value, and the request that wrote it."""
+    """A live version of a key: its dot, its value, and the request that wrote it."""
 
     actor: str
     counter: int
@@ -97,65 +113,68 @@ class Sibling(msgspec.Struct, array_like=True, frozen=True, gc=False):
     client: int = 0
     sequence: int = 0
     replaces: int = 0
-    """Counter of the dot, of the same actor, under which the write was first known; 0: of none."""
+    """Counter of the same actor's dot that this dot replaces, or 0 if this is the first dot."""
     attempt: int = 0
-    """Which of the client's attempts it was, from 0."""
+    """The client's attempt number, starting at 0."""
     basis: int = 0
-    """What it superseded, as `taken_along` compares it; 0: nothing."""
+    """Hash of the context that the write superseded (see `compute_basis`), or 0 if it was empty."""
 
     @property
     def dot(self) -> Dot:
-        """The name of the write."""
+        """The dot that identifies this version."""
         return Dot(self.actor, self.counter)
 
     @property
     def request(self) -> tuple[int, int]:
-        """(client, sequence): two siblings of one retried request show as one."""
+        """The request ID, (client, sequence). Siblings with the same ID are shown as one."""
         return self.client, self.sequence
 
 
 class StoredObject(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """All that a replica knows of a key's versions. Siblings are sorted by dot."""
+    """A key's causal context and siblings, as stored by a replica. Siblings are sorted by dot."""
 
     context: CausalContext
     siblings: tuple[Sibling, ...] = ()
     overtaken: tuple[tuple[str, int], ...] = ()
-    """Dots that the context covers and no sibling has, because a replacement overtook them or
-    another dot of their request took them along. The next put that has seen them supersedes them
-    for good. Sorted."""
+    """Sorted dots that are no longer live but have not been permanently superseded.
+
+    Each was either overtaken by a replacement dot or removed along with another attempt of its
+    request. The next put whose context covers such a dot supersedes it permanently.
+    """
 
     @property
     def deleted(self) -> bool:
-        """True when every sibling is a tombstone: reads as "not found", with the context."""
+        """Whether every sibling is a tombstone. A read then returns "not found" and the context."""
         return all(sibling.value is TOMBSTONE for sibling in self.siblings)
 
     @property
     def versions(self) -> tuple[Sibling, ...]:
-        """The siblings that people should see: () for a deleted key, and one for each write.
+        """The client-visible siblings: one per request, or none if the key is deleted.
 
-        A retried request may have been minted twice; more than one version is a conflict.
+        A retried request may have been stored under two dots. More than one version indicates a
+        conflict.
         """
-        if len(self.siblings) == 1:  # nearly always
+        if len(self.siblings) == 1:  # This is by far the most common case.
             return () if self.siblings[0].value is TOMBSTONE else self.siblings
         if self.deleted:
             return ()
-        shown: list[Sibling] = []
+        visible: list[Sibling] = []
         seen: set[tuple[int, int]] = set()
         for sibling in self.siblings:
             if sibling.client or sibling.sequence:
                 if sibling.request in seen:
                     continue
                 seen.add(sibling.request)
-            shown.append(sibling)
-        return tuple(shown)
+            visible.append(sibling)
+        return tuple(visible)
 
     @property
     def versions_left(self) -> int:
-        """What a writer is told: how many versions readers see now, 1 if they see a deletion."""
+        """The number of versions to report to a writer. A deleted key counts as one."""
         return 1 if len(self.siblings) == 1 else max(1, len(self.versions))
 
     def check_invariants(self) -> None:
-        """Assert canonical form and that the context covers every sibling."""
+        """Assert that the object is in canonical form and that its context covers every sibling."""
         self.context.check_invariants()
         dots = [sibling.dot for sibling in self.siblings]
         assert dots == sorted(set(dots))
@@ -176,15 +195,15 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(StoredObject)
 _context_decoder = msgspec.msgpack.Decoder(CausalContext)
 _NO_OBJECT = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
-"""What decoding raises on bytes that are none."""
+"""The exceptions that msgspec raises for malformed input."""
 
 
 encode_object: Callable[[StoredObject], bytes] = _encoder.encode
-"""The canonical bytes."""
+"""Return the canonical encoding of an object."""
 
 
 def decode_object(content: bytes) -> StoredObject:
-    """Inverse of `encode_object`; raises `ProtocolError` on anything that is not an object."""
+    """Decode the output of `encode_object`. Raises `ProtocolError` if it is malformed."""
     try:
         return _decoder.decode(content)
     except _NO_OBJECT as error:
@@ -192,7 +211,7 @@ def decode_object(content: bytes) -> StoredObject:
 
 
 def decode_objects(contents: Iterable[bytes]) -> list[StoredObject]:
-    """`decode_object` for many."""
+    """Decode several objects. Raises `ProtocolError` if any is malformed."""
     try:
         return list(map(_decoder.decode, contents))
     except _NO_OBJECT as error:
@@ -200,11 +219,11 @@ def decode_objects(contents: Iterable[bytes]) -> list[StoredObject]:
 
 
 encode_context: Callable[[CausalContext], bytes] = _encoder.encode
-"""A context alone, as answers to puts carry it."""
+"""Encode a causal context on its own, as used in put responses."""
 
 
 def decode_context(data: bytes) -> CausalContext:
-    """Inverse of `encode_context`; raises `ProtocolError`."""
+    """Decode the output of `encode_context`. Raises `ProtocolError` if it is malformed."""
     try:
         return _context_decoder.decode(data)
     except _NO_OBJECT as error:
@@ -212,23 +231,23 @@ def decode_context(data: bytes) -> CausalContext:
 
 
 _TOMBSTONE_BYTE: Final = msgspec.msgpack.encode(TOMBSTONE)[0]
-"""A number: `in` takes eight times as long to look for `bytes`."""
+"""The encoded tombstone as an integer, which `in` finds eight times faster than `bytes`."""
 
 
 def is_deleted(content: bytes) -> bool:
-    """Whether nothing but tombstones is left in an encoded object.
+    """Return whether an encoded object contains only tombstones.
 
-    Nearly always the byte of a tombstone is not in it, and nothing is decoded.
+    Most objects do not contain the tombstone byte at all, and are not decoded.
     """
     return _TOMBSTONE_BYTE in content and decode_object(content).deleted
 
 
 digest_of: Callable[[bytes], bytes] = mmh3.mmh3_x64_128_digest
-"""The 16-byte hash of an object's bytes, by which replicas compare copies without sending them."""
+"""Return the 16-byte hash of an encoded object, which replicas compare instead of the object."""
 
 
 def basis_of(seen: CausalContext) -> int:
-    """32 bits that stand for what a put superseded; 0 for nothing."""
+    """Return a nonzero 32-bit hash of the context that a put superseded, or 0 if it is empty."""
     if not seen.vector and not seen.detached:
         return 0
     return mmh3.hash(encode_context(seen), signed=False) or 1
@@ -244,14 +263,14 @@ def put_version(
     request: tuple[int, int] = (0, 0),
     attempt: int = 0,
 ) -> tuple[StoredObject, Sibling]:
-    """Mint a new version that supersedes exactly what `seen` covers.
+    """Add a new version that supersedes exactly the versions that `seen` covers.
 
-    Returns the new object and the version, which is one of its siblings. The caller makes it
-    durable before anybody learns of it.
+    Returns the new object and the new sibling. The caller must make the object durable before
+    revealing it to any peer or client.
     """
     client, sequence = request
     basis = basis_of(seen)
-    if seen is stored.context:  # the usual overwrite: nothing that is there stays
+    if seen is stored.context:  # A typical overwrite: no existing sibling survives.
         counter = 1 + seen.highest_counter(actor)
         sibling = Sibling(actor, counter, value, client, sequence, 0, attempt, basis)
         context = seen.with_dot(actor, counter, stamp_ms)
@@ -275,61 +294,66 @@ def put_version(
 def replace_version(
     stored: StoredObject, dot: Dot, known: StoredObject, *, stamp_ms: int
 ) -> tuple[StoredObject, Sibling]:
-    """Give the sibling `dot`, which has no second name yet, one that supersedes `known` as well.
+    """Give the sibling at `dot` a replacement dot that also supersedes the versions in `known`.
 
-    Not where `known` has superseded the write itself (`has_ended`): the two would end each other.
-    Returns the new object and the write under its new name, which is one of its siblings. The
-    caller makes it durable before anybody learns of it.
+    The sibling must not be a replacement already. `known` must not have superseded the write (see
+    `is_superseded`), or the two would eliminate each other.
+
+    Returns the new object and the sibling with its replacement dot. The caller must make the object
+    durable before revealing it to any peer or client.
     """
-    write = next(one for one in stored.siblings if one.dot == dot)
+    write = next(other for other in stored.siblings if other.dot == dot)
     assert not write.replaces, "a write can be replaced only once"
     assert not has_ended(known, dot)
-    overtaken = {(one.actor, one.counter) for one in known.siblings if not one.replaces}
+    overtaken = {(other.actor, other.counter) for other in known.siblings if not other.replaces}
     overtaken.update(known.overtaken)
     superseded = StoredObject(known.context, (), tuple(sorted(overtaken)))
-    left = merge_objects(stored, superseded)
-    counter = 1 + left.context.highest_counter(dot.actor)
-    renamed = msgspec.structs.replace(
-        write, counter=counter, replaces=dot.counter, basis=basis_of(left.context)
+    merged = merge_objects(stored, superseded)
+    counter = 1 + merged.context.highest_counter(dot.actor)
+    replacement = msgspec.structs.replace(
+        write, counter=counter, replaces=dot.counter, basis=basis_of(merged.context)
     )
-    siblings = [one for one in left.siblings if one.dot != dot]
-    siblings.append(renamed)
+    siblings = [other for other in merged.siblings if other.dot != dot]
+    siblings.append(replacement)
     siblings.sort(key=_by_dot)
     replaced = StoredObject(
-        left.context.with_dot(dot.actor, counter, stamp_ms),
+        merged.context.with_dot(dot.actor, counter, stamp_ms),
         tuple(siblings),
-        tuple([one for one in left.overtaken if one != dot]),
+        tuple([other for other in merged.overtaken if other != dot]),
     )
-    return replaced, renamed
+    return replaced, replacement
 
 
 def merge_objects(
     left: StoredObject, right: StoredObject, requests: Sequence[Applied] = ()
 ) -> StoredObject:
-    """The least object that has seen what both have seen.
+    """Return the join (least upper bound) of two objects.
 
-    `requests`: under which dots requests were applied, as the records of both remember it.
+    `requests` holds the idempotency records of both sides, which map requests to their dots.
     """
     if left == right:
         return left
-    of_left = {(sibling.actor, sibling.counter) for sibling in left.siblings}
-    of_right = {(sibling.actor, sibling.counter) for sibling in right.siblings}
+    left_dots = {(sibling.actor, sibling.counter) for sibling in left.siblings}
+    right_dots = {(sibling.actor, sibling.counter) for sibling in right.siblings}
     kept = [
         sibling
         for sibling in left.siblings
-        if (sibling.actor, sibling.counter) in of_right or not _ended(right, of_right, sibling)
+        if (sibling.actor, sibling.counter) in right_dots or not _ended(right, right_dots, sibling)
     ]
     kept.extend(
         sibling
         for sibling in right.siblings
-        if (sibling.actor, sibling.counter) not in of_left and not _ended(left, of_left, sibling)
+        if (sibling.actor, sibling.counter) not in left_dots
+        and not _ended(left, left_dots, sibling)
     )
     kept.sort(key=_by_dot)
     overtaken: tuple[tuple[str, int], ...] = ()
     if left.overtaken or right.overtaken:
-        still = {dot for dot in left.overtaken if not _superseded(right, of_right, dot)}
-        still.update(dot for dot in right.overtaken if not _superseded(left, of_left, dot))
-        overtaken = tuple(sorted(still))
+        still_overtaken = {dot for dot in left.overtaken if not _superseded(right, right_dots, dot)}
+        still_overtaken.update(
+            dot for dot in right.overtaken if not _superseded(left, left_dots, dot)
+        )
+        overtaken = tuple(sorted(still_overtaken))
     merged = StoredObject(left.context.union(right.context), tuple(kept), overtaken)
     return end_with_their_requests(merged, requests) if requests else merged
 
@@ -339,55 +363,61 @@ def taken_along(
     requests: Iterable[Applied],
     superseded: Callable[[tuple[str, int]], bool],
 ) -> set[tuple[str, int]]:
-    """The dots among `siblings` that another, superseded dot of their request takes along."""
+    """Return the sibling dots to remove because another dot of their request was superseded."""
     by_request: dict[tuple[int, int], list[Sibling]] = {}
-    for one in siblings:
-        if not one.replaces and (one.client or one.sequence):
-            by_request.setdefault(one.request, []).append(one)
-    gone: set[tuple[str, int]] = set()
+    for sibling in siblings:
+        if not sibling.replaces and (sibling.client or sibling.sequence):
+            by_request.setdefault(sibling.request, []).append(sibling)
+    removed: set[tuple[str, int]] = set()
     for _, client, sequence, actor, counter, attempt, basis in requests:
-        for one in by_request.get((client, sequence), ()):
-            is_tied = one.attempt < attempt or one.basis in (0, basis)
+        for sibling in by_request.get((client, sequence), ()):
+            is_tied = sibling.attempt < attempt or sibling.basis in (0, basis)
             if is_tied and superseded((actor, counter)):
-                gone.add((one.actor, one.counter))
-    return gone
+                removed.add((sibling.actor, sibling.counter))
+    return removed
 
 
 def end_with_their_requests(stored: StoredObject, requests: Sequence[Applied]) -> StoredObject:
-    """Without the siblings whose request has ended under another dot."""
+    """Return `stored` without the siblings whose request was superseded under another dot."""
     if len(stored.siblings) < 2:
-        return stored  # what superseded the others is alive, and is this one
-    names = {(one.actor, one.counter) for one in stored.siblings}
-    names.update((one.actor, one.replaces) for one in stored.siblings)
-    gone = taken_along(stored.siblings, requests, lambda dot: _superseded(stored, names, dot))
-    kept = tuple([one for one in stored.siblings if (one.actor, one.counter) not in gone])
-    if not gone or not kept:
-        return stored  # whatever a peer may send: an object without versions is never made
-    return StoredObject(stored.context, kept, tuple(sorted({*stored.overtaken, *gone})))
+        return stored  # A lone sibling is the write that superseded the others.
+    live_dots = {(sibling.actor, sibling.counter) for sibling in stored.siblings}
+    live_dots.update((sibling.actor, sibling.replaces) for sibling in stored.siblings)
+    removed = taken_along(
+        stored.siblings, requests, lambda dot: _superseded(stored, live_dots, dot)
+    )
+    kept = tuple(
+        [sibling for sibling in stored.siblings if (sibling.actor, sibling.counter) not in removed]
+    )
+    if not removed or not kept:
+        return stored  # Never produce an object without versions, whatever a peer sends.
+    return StoredObject(stored.context, kept, tuple(sorted({*stored.overtaken, *removed})))
 
 
 def has_ended(stored: StoredObject, dot: tuple[str, int]) -> bool:
-    """Whether the object has seen the write known as `dot` superseded for good."""
-    return _superseded(stored, {(one.actor, one.counter) for one in stored.siblings}, dot)
+    """Return whether `stored` shows that the write at `dot` is permanently superseded."""
+    return _superseded(
+        stored, {(sibling.actor, sibling.counter) for sibling in stored.siblings}, dot
+    )
 
 
 def supersedes(seen: CausalContext, sibling: Sibling) -> bool:
-    """Whether whoever puts with this context has seen the write, under either of its names."""
+    """Return whether `seen` covers the sibling under either its original or its replacement dot."""
     if seen.covers(sibling.actor, sibling.counter):
         return True
     return bool(sibling.replaces) and seen.covers(sibling.actor, sibling.replaces)
 
 
 def _ended(stored: StoredObject, alive: set[tuple[str, int]], sibling: Sibling) -> bool:
-    """Whether an object that does not hold the sibling has seen it superseded."""
+    """Return whether `stored`, which does not hold `sibling`, shows that it is obsolete."""
     if stored.context.covers(sibling.actor, sibling.counter):
         return True
-    first = sibling.replaces
-    return bool(first) and _superseded(stored, alive, (sibling.actor, first))
+    original_counter = sibling.replaces
+    return bool(original_counter) and _superseded(stored, alive, (sibling.actor, original_counter))
 
 
 def _superseded(stored: StoredObject, alive: set[tuple[str, int]], dot: tuple[str, int]) -> bool:
-    """Whether the object has seen the dot's write end for good, and not merely be overtaken."""
+    """Return whether `dot` is permanently superseded in `stored`, as opposed to overtaken."""
     return stored.context.covers(*dot) and dot not in alive and dot not in stored.overtaken
 
 

@@ -1,32 +1,36 @@
-"""Which requests were applied to a key, and under which dots: so that one request is one write.
+"""Idempotency records: which requests were applied to a key, and under which dots.
 
-A client that got no answer sends the same request again, perhaps through another node. So the
-record of a key remembers (request id → dot) pairs, and replicates them. A coordinator that receives
-a retry asks a quorum for the id before it mints a dot. And a merge ends all dots of a request when
-one of them has ended (`siblings`).
+A client that gets no response retries its request, possibly through another node. Each key
+therefore stores and replicates a log that maps request IDs to dots. The log has two uses:
 
-For the second end a pair has to be kept until no copy can be left under a dot that the others do
-not know. So a pair may go once it is *settled*: all N primaries held the same versions, this pair's
-among them, and no member keeps a hint for anybody (`kvctl_node.replication.replica.stability`).
-Of the settled ones, the latest `PER_CLIENT` of each client and of all clients the youngest
-`entries_max` stay for the retry window: a client that overwrites a key all day leaves no trail.
+* A coordinator that receives a retry looks up the request ID at a quorum before it creates a dot.
+* A merge removes all dots of a request once one of them is superseded (see `dvvset`).
 
-While an owner is away, nothing is settled. Then it matters which requests may have a second dot:
+For the second use, a record must be kept as long as any node might hold the write under a dot that
+the others do not know. A record can be evicted once it is *stable*: all N primaries held the same
+versions, including this one, and no member has any hints (see
+`kvctl_node.replication.replica.stability`). Stable records are kept for the retry window, up to
+`PER_CLIENT` per client and `entries_max` in total, so a client that constantly overwrites a key
+does not grow the log.
 
-    sent once, and answered        one dot: each retry finds it    beyond a cap, the older half goes
-    sent again, or left in doubt   perhaps another dot, alive on   stays until it is settled
-                                   a copy that is away
+While a primary is unreachable, no record becomes stable. Eviction then depends on whether the
+request may have a second dot:
 
-A node that restarts cannot know which requests it had answered. Before it drops any of a key, it
-marks its last ones, which then stay too (`after_restart`). They are dropped if the cap is reached
-first: at another node, or here before the answer. Then a retry that was applied elsewhere can show
-as a sibling again.
+    request                    dots                          eviction
+    sent once and answered     one, which any retry finds    above the cap, the older half
+    retried or indeterminate   possibly another, live on     pinned until it is stable
+                               an unreachable replica
 
-The cap is `HARD_CAP_FACTOR` times `entries_max`, and what goes is told (an event). `floor_ms` is
-the stamp of the youngest pair that was dropped. What may have been dropped can no longer be decided
-(`decides`), and the coordinator then answers `indeterminate`, which is the truth. So it does when a
-request is sent again and as many as the cap stay already (`has_room`): nothing of them is
-forgotten. Below the cap, merging is a union.
+After a restart, a node does not know which requests it had answered. Before it evicts any of a
+key's records, it pins the last ones that it applied (`pin_after_restart`). Those records can still
+be evicted if the cap is reached first, either on another node or on this node before it responds. A
+retry that was applied elsewhere can then reappear as a sibling.
+
+The cap is `HARD_CAP_FACTOR` times `entries_max`, and evictions at the cap are logged as events.
+Below the cap, merging two logs is a set union. `floor_ms` is the timestamp of the newest evicted
+record. If the record for a retry may have been evicted (`proves_not_applied`), the coordinator
+responds with `indeterminate`. It also does so if the number of pinned records has reached the cap
+(`has_room`), because pinned records are never evicted.
 """
 
 from __future__ import annotations
@@ -41,76 +45,93 @@ from kvctl_node.causality.causal_context import Dot, split_actor
 from kvctl_node.errors import ProtocolError
 
 PER_CLIENT = 3
-"""Requests of one client remembered per key: it may have as many under way and retry each."""
+"""Records kept per client and key, which is how many requests a client can retry concurrently."""
 
 HARD_CAP_FACTOR = 4
 
 Applied = tuple[int, int, int, str, int, int, int]
-"""(stamp in wall-clock ms, client, sequence, actor, counter, attempt, basis), the last four as the
-`Sibling` has them that the request made. But a first attempt that was left in doubt is remembered
-as a second one (`doubting`), and one that its node may not have answered as `BEFORE_RESTART`."""
+"""An applied request: (wall-clock ms, client, sequence, actor, counter, attempt, basis).
+
+The last four fields match the `Sibling` that the request created, except that `attempt` is also
+used to pin a record. It is 1 for a first attempt with an indeterminate outcome (see `pin`), and
+`BEFORE_RESTART` for one that its coordinator may not have answered before restarting.
+"""
 
 BEFORE_RESTART = -1
 
 
 class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """Recently applied requests, youngest last."""
+    """The requests recently applied to a key, oldest first."""
 
     floor_ms: int = 0
     applied: tuple[Applied, ...] = ()
 
     def find(self, client: int, sequence: int) -> Dot | None:
-        """The latest dot under which a request was applied, None if it is not remembered."""
+        """Return the latest dot under which a request was applied, or None if it is not logged."""
         for _, known_client, known_sequence, actor, counter, *_ in reversed(self.applied):
             if known_client == client and known_sequence == sequence:
                 return Dot(actor, counter)
         return None
 
     def find_besides(self, client: int, sequence: int, dot: Dot) -> Dot | None:
-        """Another dot under which the request was applied, None if none is remembered."""
+        """Return a dot other than `dot` under which the request was applied, or None."""
         for _, known_client, known_sequence, actor, counter, *_ in self.applied:
-            known = known_client == client and known_sequence == sequence
-            if known and (actor, counter) != dot:
+            matches = known_client == client and known_sequence == sequence
+            if matches and (actor, counter) != dot:
                 return Dot(actor, counter)
         return None
 
     def decides(self, client: int, sequence: int, started_ms: int, skew_ms: int) -> bool:
-        """Whether absence of a request first sent at `started_ms` proves it was not applied."""
-        latest = sorted(one[2] for one in self.applied if one[1] == client)[-PER_CLIENT:]
+        """Return whether a request's absence from the log proves that it was never applied.
+
+        `started_ms` is the time of the request's first attempt.
+        """
+        latest = sorted(record[2] for record in self.applied if record[1] == client)[-PER_CLIENT:]
         if len(latest) == PER_CLIENT and sequence < latest[0]:
             return False
         return started_ms - skew_ms > self.floor_ms
 
     def has_room(self, *, entries_max: int) -> bool:
-        """Whether one more request may be remembered that stays until it is settled."""
-        return sum(one[5] > 0 for one in self.applied) < HARD_CAP_FACTOR * entries_max
+        """Return whether another record can be pinned without exceeding the hard cap."""
+        return sum(record[5] > 0 for record in self.applied) < HARD_CAP_FACTOR * entries_max
 
     def doubting(self, client: int, sequence: int, *, entries_max: int) -> RecentRequests:
-        """The same, but this request stays until it is settled: its client was not told that it was
-        applied, and may send it again, to replicas that do not know it either."""
+        """Return a copy in which the request's records are kept until they are stable.
+
+        Use this method when the client did not receive a success response, and so may retry at
+        replicas that have not seen the write. The log is unchanged if it has no room.
+        """
         if not self.has_room(entries_max=entries_max):
             return self
         applied = [
-            (*one[:5], max(1, one[5]), one[6]) if one[1:3] == (client, sequence) else one
-            for one in self.applied
+            (*record[:5], max(1, record[5]), record[6])
+            if record[1:3] == (client, sequence)
+            else record
+            for record in self.applied
         ]
         return RecentRequests(self.floor_ms, tuple(applied))
 
     def after_restart(self, node: str, *, started_ms: int, entries_max: int) -> RecentRequests:
-        """The same, but the last requests that a node applied before it started stay until they are
-        settled: it may have died before it answered. At most `entries_max` stay for that reason."""
-        room = entries_max - sum(one[5] == BEFORE_RESTART for one in self.applied)
+        """Return a copy that pins the last requests that `node` applied before `started_ms`.
+
+        The node may have crashed before responding to them. At most `entries_max` records are
+        pinned for this reason.
+        """
+        room = entries_max - sum(record[5] == BEFORE_RESTART for record in self.applied)
         earlier = [
-            one for one in self.applied if one[0] < started_ms and split_actor(one[3])[0] == node
+            record
+            for record in self.applied
+            if record[0] < started_ms and split_actor(record[3])[0] == node
         ]
-        last = {one for one in earlier[-room:] if not one[5]} if room > 0 else set()
+        last = {record for record in earlier[-room:] if not record[5]} if room > 0 else set()
         applied = [
-            (*one[:5], BEFORE_RESTART, one[6]) if one in last else one for one in self.applied
+            (*record[:5], BEFORE_RESTART, record[6]) if record in last else record
+            for record in self.applied
         ]
         return RecentRequests(self.floor_ms, tuple(applied))
 
     def union(self, other: RecentRequests, *, entries_max: int) -> RecentRequests:
-        """What either side remembers, as far as the hard cap allows it."""
+        """Return the union of both logs, subject to the hard cap."""
         if self == other:
             return self
         applied = sorted({*self.applied, *other.applied})
@@ -124,15 +145,16 @@ class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
         retry_window_ms: int,
         settled: Collection[Applied] = (),
     ) -> RecentRequests:
-        """One more. Of what is `settled`, what a retry cannot ask for any more is dropped.
+        """Return a copy with `applied` added, evicting `stable` records that no retry can need.
 
-        `settled` is `self.applied` itself where that holds for all of them, the usual case.
+        In the common case that all records are stable, pass `self.applied` itself as `stable` to
+        enable a fast path.
         """
         before = self.applied
         if not before:
             return RecentRequests(self.floor_ms, (applied,))
         if not settled:
-            if before[-1] < applied and len(before) < entries_max:  # the usual case
+            if before[-1] < applied and len(before) < entries_max:  # This is the common case.
                 return RecentRequests(self.floor_ms, (*before, applied))
             return _capped(self.floor_ms, sorted([*before, applied]), entries_max)
         oldest_ms = applied[0] - retry_window_ms
@@ -144,34 +166,34 @@ class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
             and _are_in_sequence(before, applied)
         ):
             return RecentRequests(self.floor_ms, (*before[1:], applied))
-        recent = [one for one in before if one[0] >= oldest_ms]
-        floor_ms = max((one[0] for one in before if one[0] < oldest_ms), default=0)
+        recent = [record for record in before if record[0] >= oldest_ms]
+        floor_ms = max((record[0] for record in before if record[0] < oldest_ms), default=0)
         recent.append(applied)
         bounded = _bounded(max(self.floor_ms, floor_ms), sorted(recent), entries_max)
-        kept = {*bounded.applied, *(one for one in before if one not in settled)}
+        kept = {*bounded.applied, *(record for record in before if record not in settled)}
         return _capped(bounded.floor_ms, sorted(kept), entries_max)
 
 
 def _are_in_sequence(before: tuple[Applied, ...], applied: Applied) -> bool:
-    """Whether one client made all these requests, and they were applied as it made them."""
+    """Return whether all records come from one client and were applied in sequence order."""
     client, sequence = applied[1], applied[2]
-    for one in reversed(before):
-        if one[1] != client or one[2] >= sequence:
+    for record in reversed(before):
+        if record[1] != client or record[2] >= sequence:
             return False
-        sequence = one[2]
+        sequence = record[2]
     return True
 
 
 def _capped(floor_ms: int, applied: list[Applied], entries_max: int) -> RecentRequests:
-    """All of it; where more than the hard cap were sent once, the younger half of those."""
+    """Build a log, trimming unpinned records to the newest half of the cap if they exceed it."""
     cap = HARD_CAP_FACTOR * entries_max
     if len(applied) > cap:
-        lasting = {one[1:3] for one in applied if one[5]}
-        passing = [one for one in applied if one[1:3] not in lasting]
-        if len(passing) > cap:
-            gone = passing[: len(passing) - cap // 2]
-            floor_ms = max(floor_ms, gone[-1][0])
-            applied = sorted({*applied}.difference(gone))
+        pinned = {record[1:3] for record in applied if record[5]}
+        unpinned = [record for record in applied if record[1:3] not in pinned]
+        if len(unpinned) > cap:
+            evicted = unpinned[: len(unpinned) - cap // 2]
+            floor_ms = max(floor_ms, evicted[-1][0])
+            applied = sorted({*applied}.difference(evicted))
     return RecentRequests(floor_ms, tuple(applied))
 
 
@@ -186,24 +208,25 @@ def _bounded(floor_ms: int, applied: list[Applied], entries_max: int) -> RecentR
 
 
 def _latest_of_each(floor_ms: int, applied: list[Applied]) -> tuple[int, list[Applied]]:
-    """Keep the `PER_CLIENT` latest requests of each client, by sequence; order by stamp stays.
+    """Keep each client's `PER_CLIENT` highest sequence numbers, preserving timestamp order.
 
-    What goes was applied before all that stays of its client, so that evicting those later raises
-    the floor above it. Where a client's requests were applied out of order, it is raised now.
+    Returns the new floor and the remaining records. An evicted record is normally older than its
+    client's remaining records, so evicting those later raises the floor past it. If a client's
+    requests were applied out of order, the floor is raised immediately.
     """
     by_client: dict[int, list[Applied]] = {}
-    for one in applied:
-        by_client.setdefault(one[1], []).append(one)
-    gone: set[Applied] = set()
+    for record in applied:
+        by_client.setdefault(record[1], []).append(record)
+    evicted: set[Applied] = set()
     for requests in by_client.values():
         if len(requests) > PER_CLIENT:
             requests.sort(key=itemgetter(2))
-            oldest_kept_ms = min(one[0] for one in requests[-PER_CLIENT:])
-            for one in requests[:-PER_CLIENT]:
-                gone.add(one)
-                if one[0] > oldest_kept_ms:
-                    floor_ms = max(floor_ms, one[0])
-    return floor_ms, [one for one in applied if one not in gone] if gone else applied
+            oldest_kept_ms = min(record[0] for record in requests[-PER_CLIENT:])
+            for record in requests[:-PER_CLIENT]:
+                evicted.add(record)
+                if record[0] > oldest_kept_ms:
+                    floor_ms = max(floor_ms, record[0])
+    return floor_ms, [record for record in applied if record not in evicted] if evicted else applied
 
 
 NO_REQUESTS = RecentRequests()
@@ -211,13 +234,13 @@ NO_REQUESTS = RecentRequests()
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(RecentRequests)
 encode_recent: Callable[[RecentRequests], bytes] = _encoder.encode
-"""Bytes for the record and the wire."""
+"""Encode an idempotency log for storage and replication."""
 _NO_MEMORY = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
-"""What decoding raises on bytes that are none."""
+"""The exceptions that msgspec raises for malformed input."""
 
 
 def decode_recent(data: bytes) -> RecentRequests:
-    """Inverse of `encode_recent`; b"" is the empty memory. Raises `ProtocolError`."""
+    """Decode an idempotency log, treating b"" as empty. Raises `ProtocolError` if malformed."""
     if not data:
         return NO_REQUESTS
     try:
@@ -227,7 +250,7 @@ def decode_recent(data: bytes) -> RecentRequests:
 
 
 def check_all_recent(several: Iterable[bytes]) -> None:
-    """Raises `ProtocolError` unless `decode_recent` takes each of these."""
+    """Raise `ProtocolError` if any of the encoded logs is malformed."""
     try:
         list(map(_decoder.decode, filter(None, several)))
     except _NO_MEMORY as error:
@@ -235,11 +258,10 @@ def check_all_recent(several: Iterable[bytes]) -> None:
 
 
 def fingerprint_of(recent: bytes) -> int:
-    """A 64-bit hash of encoded requests, by which two memories are known to be the same; 0 if
-    nothing is remembered."""
+    """Return a 64-bit hash for comparing encoded idempotency logs, or 0 if `recent` is empty."""
     return mmh3.mmh3_x64_128_utupledigest(recent)[0]
 
 
 def mentions(recent: bytes, client: int, sequence: int) -> bool:
-    """Whether encoded requests may hold this one; quick, and right when it says no."""
-    return recent.find(_encoder.encode((client, sequence))[1:]) >= 0  # quicker than `in`
+    """Return whether an encoded log may contain a request. False positives are possible."""
+    return recent.find(_encoder.encode((client, sequence))[1:]) >= 0  # Faster than `in`.

@@ -1,23 +1,23 @@
-"""Keeping version vectors short.
+"""Version vector pruning.
 
-A vector grows by one entry per actor that ever coordinated the key. Past a threshold the oldest
-entries go (Dynamo §4.4 drops the oldest by timestamp). A forgotten entry can make an old copy look
-concurrent, which costs a false sibling. It must never cost a value or revive a delete, so an entry
-goes only
+A vector gains one entry for every actor that coordinates a write to the key. Above a threshold, the
+oldest entries are pruned by timestamp (Dynamo §4.4). A pruned entry can make an old version look
+concurrent, which creates a false sibling. Pruning must never lose a value or resurrect a deleted
+one, so an entry is pruned only if all of these conditions hold:
 
-* in a coordinated put, never when a replica applies what it is sent;
-* when it is not the coordinator's own, and no live sibling, detached or overtaken dot is of its
-  actor;
-* when the object has no tombstone among its siblings;
-* when all N primaries were seen to hold it, and no member keeps a hint or is away
-  (`kvctl_node.replication.replica.stability`): else a copy from before a delete may be left
-  there, which only the forgotten entry covers, and the deleted value would be a sibling again.
+* The node is coordinating a put. A replica never prunes when it applies a write from a peer.
+* The entry's actor is not the coordinator's own, and has no live sibling, detached dot or overtaken
+  dot.
+* None of the object's siblings is a tombstone.
+* All N primaries are known to hold the entry, and no member is unreachable or has hints (see
+  `kvctl_node.replication.replica.stability`). Otherwise, some node might still hold a deleted value
+  that only this entry covers, and the value would return as a sibling.
 
-Replicas follow without truncating anything themselves: a put names the digest it started from, and
-a replica whose copy has that very digest takes the result as it is
-(`kvctl_node.replication.replica.local_replica`).
+Pruning propagates through normal replication. A put carries the digest of the record that it was
+based on, and a replica with the same digest adopts the result without merging (see
+`kvctl_node.replication.replica.local_replica`).
 
-A hard cap, four times the threshold, gives up the last condition, with an event that says so.
+At a hard cap of four times the threshold, the last condition is waived and an event is logged.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ HARD_CAP_FACTOR = 4
 def truncate_context(
     stored: StoredObject, *, own_actor: str, entries_max: int, shared_by_all: bool
 ) -> tuple[StoredObject, tuple[Entry, ...]]:
-    """The object with at most `entries_max` vector entries, where that is safe, and what went."""
+    """Prune the vector to `entries_max` entries if safe. Return the object and pruned entries."""
     vector = stored.context.vector
     limit = entries_max if shared_by_all else HARD_CAP_FACTOR * entries_max
     if len(vector) <= limit:

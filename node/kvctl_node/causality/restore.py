@@ -1,16 +1,16 @@
-"""What a backup had of a key, under names that nobody else uses.
+"""Restoring a key's versions from a backup, under actors that no node uses.
 
-A dot names one write for ever. The backup says `n1:3`, but here, or in another cluster, `n1#1` may
-have written something else as its third. So restored writes get actors under which no node ever
-mints: `n1#~TAG`. The tag is the id of the request that restores the key, so that a retry gives the
-same names again.
+A dot must identify a single write forever. A backup may contain `n1:3`, but in this cluster or
+another one, the third write of `n1#1` may be a different write. Restored versions therefore get
+special actors of the form `n1#~TAG`. The tag is the ID of the restore request, so a retry produces
+the same dots.
 
-    in the backup    n1:4 n2:1           with the siblings n1:3 and n2:1
-    restored         n1#~7.1:4 n2#~7.1:1 which people see as n1:4 n2:1 again
-    the next write   n1#1:1                which people see as n1:5
+    in the backup    n1:4 n2:1             with the siblings n1:3 and n2:1
+    restored         n1#~7.1:4 n2#~7.1:1   displayed as n1:4 n2:1 again
+    the next write   n1#1:1                displayed as n1:5
 
-A backup has clocks as people see them. If they had gaps, these are filled: nobody can ever bring
-another write of these names.
+A backup stores clocks in their display form, so any gaps in the original context are filled. This
+is safe because no other write can ever use these actors.
 """
 
 from __future__ import annotations
@@ -26,20 +26,20 @@ from kvctl_node.config import NODES_MAX, LimitsConfig
 from kvctl_node.errors import InvalidRequestError
 
 COUNT_MAX: Final = 1 << 48
-"""A node that writes a key a million times a second needs nine years for it."""
+"""Maximum counter value. Reaching it takes nine years at a million writes per second."""
 CLOCK_MAX: Final = 4 * NODES_MAX
-"""Nodes that a clock can name: more than ever were in a cluster at once, since they come and go."""
+"""Maximum number of nodes in a clock. It exceeds `NODES_MAX` because members come and go."""
 Node = Annotated[str, msgspec.Meta(pattern=r"^[a-z][a-z0-9-]{0,31}\Z")]
 Count = Annotated[int, msgspec.Meta(ge=1, le=COUNT_MAX)]
 
 
 class KeptObject(msgspec.Struct, array_like=True, frozen=True):
-    """The versions of a key in a backup, as a client sends them to have them restored."""
+    """A key's versions from a backup, as sent by a client in a restore request."""
 
     version: dict[Node, Count]
-    """The folded clock."""
+    """The vector clock in display form."""
     siblings: tuple[tuple[Node, Count, bytes | None], ...]
-    """Their folded dots and their values."""
+    """The (node, counter, value) of each sibling, with dots in display form."""
 
 
 encode_kept: Callable[[KeptObject], bytes] = msgspec.msgpack.Encoder().encode
@@ -54,27 +54,27 @@ def restored_object(
     stamp_ms: int,
     limits: LimitsConfig,
 ) -> StoredObject:
-    """The object to be stored for an encoded `KeptObject`, in the place of all that `seen` covers.
+    """Convert an encoded `BackupObject` to a stored object that supersedes what `seen` covers.
 
-    Raises `InvalidRequestError` if the content is none, or contradicts itself or the limits.
+    Raises `InvalidRequestError` if the content is malformed, inconsistent or over a limit.
     """
     try:
-        kept = _decoder.decode(content or b"")
+        backup = _decoder.decode(content or b"")
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        said = str(error).rstrip(".")
-        raise InvalidRequestError(f"cannot restore the record: {said}") from error
-    for contradiction in _contradictions(kept, limits):
-        raise InvalidRequestError(f"cannot restore the record: {contradiction}")
+        reason = str(error).rstrip(".")
+        raise InvalidRequestError(f"cannot restore the record: {reason}") from error
+    for problem in _contradictions(backup, limits):
+        raise InvalidRequestError(f"cannot restore the record: {problem}")
     client, sequence = request
     tag = f"#~{client:x}.{sequence:x}"
-    vector = sorted((node + tag, count, stamp_ms) for node, count in kept.version.items())
-    siblings = sorted((node + tag, count, value) for node, count, value in kept.siblings)
+    vector = sorted((node + tag, count, stamp_ms) for node, count in backup.version.items())
+    siblings = sorted((node + tag, count, value) for node, count, value in backup.siblings)
     context = CausalContext(tuple(vector)).union(seen)
-    return StoredObject(context, tuple(Sibling(*one) for one in siblings))
+    return StoredObject(context, tuple(Sibling(*fields) for fields in siblings))
 
 
 def _contradictions(kept: KeptObject, limits: LimitsConfig) -> Iterator[str]:
-    """What is wrong with it; nothing if it is well formed."""
+    """Yield a description of each inconsistency or exceeded limit in a backup object."""
     siblings = kept.siblings
     if len({(node, count) for node, count, _ in siblings}) < len(siblings):
         yield "two versions have the same dot (node and counter)"
