@@ -1,18 +1,18 @@
-"""Client requests: the node that coordinates one, from its arrival to its answer.
+"""Coordination of client requests, from arrival to response.
 
-Read in this order:
+Suggested reading order:
 
-1. `routing`: the way in. It decides which node coordinates a request.
-2. `checks`: what is wrong with a request before anything is done about it.
-3. `slots`, `quorum`: which nodes are asked, and when enough of them have answered;
-   `center_slots` does so where there are several data centers.
-4. `request`: what all coordinators have in common, and what they work with; then `puts/`, `gets/`
-   and `scan_coordinator`.
-5. `read_round`: what the replicas of a key hold, where they do not all hold the same.
-6. `in_flight`: the table of requests under way. It hands each reply to its request, and tells it
-   when its time is over.
-7. `request_batch`: requests of one frame that share messages and a quorum.
-8. `forwarding`: a request for keys that this node does not own goes to a node that does, once.
+1. `routing`: the entry point, which decides which node coordinates a request.
+2. `validation`: request validation and backpressure.
+3. `replica_plan`, `quorum`: which nodes to contact, and when enough have responded.
+   `dc_replica_plan` extends the plan to multiple data centers.
+4. `base`: the base class and shared dependencies of all coordinators.
+5. `put`, `get` (with read repair), `scan`: one coordinator per request type. Puts also use
+   `read_before_write`, `fanout`, `put_responses` and `parked_put`.
+6. `read_resolver`: merging the responses of replicas that disagree.
+7. `in_flight`: the request table, which delivers replies and deadlines to coordinators.
+8. `batch`, `put_batch`, `get_batch`: requests from one frame that share messages and a quorum.
+9. `forwarding`: passing a request to a replica when this node is not one.
 
-`traces` notes what is done, while somebody asks.
+`tracer` and `recent_operations` record request activity on demand.
 """

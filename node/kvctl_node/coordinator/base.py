@@ -1,11 +1,11 @@
-"""What every coordinated request has in common.
+"""The base class and shared dependencies of all request coordinators.
 
-A coordinator is created for one client request. It stays in the node's table of requests in flight,
-under its `id`, until it is `done`. Meanwhile it is told about answers, lost links and its deadline.
-After it has answered its client (`answered`), it may go on collecting, because repair and handoff
-need the late answers.
+A coordinator is created for each client request, and stays in the node's in-flight table under its
+`id` until it is `done`. The table notifies it of replies, lost links and its deadline. A
+coordinator may keep collecting replies after it has `answered` the client, because read repair and
+hinted handoff need the late ones.
 
-All coordinators work with the same `CoordinatingNode`.
+All coordinators share one `CoordinatingNode`, which the code calls `here`.
 """
 
 from __future__ import annotations
@@ -47,15 +47,17 @@ from kvctl_node.topology.active import QuorumDefaults, RingInForce
 
 
 class Origin(msgspec.Struct, frozen=True, gc=False):
-    """Where an answer goes: to a client (by socket identity), or back to a forwarding node."""
+    """The destination of a response: a client's socket identity, or a forwarding node."""
 
     client: bytes
     request_id: int
     forwarded_by: str = ""
     forward_id: int = 0
     stored: bool = False
-    """The request is a put that was stored before the ring changed under it, and is coordinated
-    anew: whatever becomes of it now, it may be read later."""
+    """Whether the request is a put that was stored and then restarted by a ring change.
+
+    Such a put may become visible regardless of how the new attempt ends.
+    """
 
 
 Reply = (
@@ -67,14 +69,14 @@ Reply = (
     | ReplicaRefused
     | ForwardReply
 )
-"""What other nodes say to a request. It carries the id under which they were asked."""
+"""A peer's reply to a coordinator. It carries the ID of the message that it responds to."""
 
 Unfinished = tuple[ClientPut | ClientGet | ClientScan, Origin]
-"""A request that has no answer yet, and where that is to go."""
+"""An unanswered request and the destination of its response."""
 
 
 def _stored_before_the_change(failed: Failed) -> Failed:
-    """The failure of a put that had been stored when other nodes became the owners of its key."""
+    """Convert a failure to `indeterminate`, for a put that was stored before a ring change."""
     return Failed(
         failed.id,
         FailureKind.INDETERMINATE,
@@ -83,7 +85,7 @@ def _stored_before_the_change(failed: Failed) -> Failed:
 
 
 def send_answer(outbox: Outbox, origin: Origin, reply: ClientReply) -> None:
-    """Answer the client, or the node that handed the request on."""
+    """Send a response to the client, or to the node that forwarded the request."""
     if origin.stored and isinstance(reply, Failed):
         reply = _stored_before_the_change(reply)
     if origin.forwarded_by:
@@ -94,10 +96,10 @@ def send_answer(outbox: Outbox, origin: Origin, reply: ClientReply) -> None:
 
 
 class CoordinatingNode:
-    """The node that coordinates a request, as the request sees it: its tools.
+    """The local node's state and services that coordinators depend on.
 
-    These are the copies stored here, messages to the other replicas, hints for those that are away,
-    and answers to clients. There is one for all requests; it lives as long as the process.
+    These include the local replica, the outbox and hinted handoff. A single instance is shared by
+    all requests for the lifetime of the process.
     """
 
     def __init__(
@@ -121,16 +123,16 @@ class CoordinatingNode:
         self.handoff = handoff
         self.outbox = outbox
         self.observer = observer
-        """Is told what is done, while somebody asks."""
+        """The request tracer. Coordinators notify it only while it is active."""
 
 
 class RequestCoordinator(ABC):
-    """A client request, or several alike, in flight at the node that coordinates it."""
+    """Base class for the state machine that coordinates a client request or a batch."""
 
     size = 1
-    """How many client requests this stands for."""
+    """The number of client requests that this coordinator represents."""
     is_elsewhere = False
-    """Whether another node coordinates it: then it goes on when the ring changes."""
+    """Whether another node coordinates the request, in which case a ring change does not end it."""
 
     def __init__(
         self, here: CoordinatingNode, origin: Origin, deadline_ms: int, now: Instant
@@ -143,63 +145,62 @@ class RequestCoordinator(ABC):
             here.observer.on_begin(self)
         latest_ms = now.wall_ms + here.timing.replica_timeout_ms
         self.deadline_ms = deadline_ms if deadline_ms < latest_ms else latest_ms
-        """On the wall clock, as the other nodes are told."""
+        """The wall-clock deadline, as sent to other nodes."""
         self.began = now
         self.answered = False
         self.done = False
 
     @property
     def due_ms(self) -> int:
-        """The deadline on the monotonic clock, which no step of the wall clock moves."""
+        """The deadline on the monotonic clock, which is immune to wall-clock jumps."""
         return int(self.began.monotonic_s * 1000) + self.deadline_ms - self.began.wall_ms
 
     def is_over(self, now: Instant) -> bool:
-        """Whether the deadline has passed."""
+        """Return whether the deadline has passed."""
         return now.monotonic_s * 1000 > self.due_ms
 
     @abstractmethod
     def start(self, now: Instant) -> None:
-        """Check, then store and send what the first step needs."""
+        """Check the request's preconditions, then perform its first writes and sends."""
 
     @abstractmethod
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
-        """A node answers what this request asked of it. Anything else is ignored."""
+        """Handle a peer's reply to this request, ignoring unexpected messages."""
 
     @abstractmethod
     def on_link_lost(self, peer: str, now: Instant) -> None:
-        """The peer's answer, if outstanding, cannot be counted on any more."""
+        """Stop waiting for any outstanding reply from `peer`."""
 
     @abstractmethod
     def on_deadline(self, now: Instant) -> None:
-        """The deadline has passed: answer with what is known. Then be done, or set a later
-        deadline."""
+        """Respond with what is known so far, then either finish or set a later deadline."""
 
     @abstractmethod
     def unfinished(self) -> list[Unfinished]:
-        """What is to be taken up again when the ring has changed under it."""
+        """Return the requests to restart after a ring change."""
 
     def subject(self) -> Subject | None:
-        """What this is about, and who was asked; None for a range of keys."""
+        """Return the request's operation, key and replica plan, or None if it has no such plan."""
         return None
 
     @property
     def counted(self) -> Quorum | None:
-        """Whose answers count at the moment; None if that is not told."""
+        """The quorum that is currently collecting replies, or None if it is not exposed."""
         return None
 
     @property
     def asker(self) -> tuple[str, int]:
-        """Who asked this node for it, and by which id; "" is the client."""
+        """The (sender, ID) under which this node received the request. A client's name is ""."""
         origin = self.origin
         return origin.forwarded_by, origin.forward_id or origin.request_id
 
     @property
     def is_operation(self) -> bool:
-        """Whether a client asked for this by itself, and not for a list of keys."""
+        """Whether this is a standalone client operation, as opposed to part of a key listing."""
         return True
 
     def answer(self, reply: ClientReply) -> None:
-        """Answer the client, once."""
+        """Send the response. This method must be called at most once."""
         assert not self.answered, "a request must be answered only once"
         self.answered = True
         here = self.here
@@ -208,14 +209,14 @@ class RequestCoordinator(ABC):
             here.observer.on_answer(self, reply)
 
     def fail(self, kind: FailureKind, message: str, hint: str = "") -> None:
-        """Answer with a failure and be done."""
+        """Finish the request with a failure of the given kind."""
         self.refuse(Failed(self.origin.request_id, kind, message, hint))
 
     def refuse(self, failed: Failed) -> None:
-        """Answer with this failure and be done."""
+        """Finish the request with `failed` as its response."""
         self.done = True
         self.answer(failed)
 
     def fail_with(self, error: StoreError, kind: FailureKind) -> None:
-        """Answer with the failure that an error describes."""
+        """Finish the request with a failure that carries the message and hint of `error`."""
         self.fail(kind, error.message, error.hint)

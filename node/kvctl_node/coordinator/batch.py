@@ -1,16 +1,16 @@
-"""Requests that came together and go to the same replicas: one message to each, and one answer.
+"""Batching of requests that arrive in the same frame and go to the same replicas.
 
-Nearly always the replicas agree to all of them. Then the requests of a batch differ only in their
-keys. They share messages, a quorum and a deadline, and the batch is little more work than one of
-them. A request to which anything unusual happens leaves the batch. It gets a coordinator of its
-own, in the state that the batch has reached:
+In the common case, every replica acknowledges every request. The requests in a batch can then share
+one message per replica, a quorum and a deadline, and the batch costs little more than a single
+request. A request that hits any other case is *detached* from the batch. It gets its own
+coordinator, initialized with the batch's current state:
 
-    17 gets ── n2: the same ──▶ 17 answers
-       └─ n3: the same, except the 5th ──▶ the 5th alone: waits for n3's copy, merges, repairs
+    17 gets ── n2: all match ──▶ 17 responses
+       └─ n3: all but the 5th match ──▶ the 5th is detached: awaits n3's record, merges, repairs
 
-When a replica is lost, or the deadline passes, all requests that still wait for something leave the
-batch. The batch then hands them the answers to its own messages. So the rules for unusual cases are
-only in the coordinators of single requests.
+When a replica becomes unreachable or the deadline passes, all requests that are still waiting are
+detached, and the batch relays any further replies to them. The handling of unusual cases therefore
+exists only in the single-request coordinators.
 """
 
 from __future__ import annotations
@@ -42,42 +42,44 @@ from kvctl_node.protocol.peer_messages import (
 )
 
 BATCH_MAX = 256
-"""Requests in a batch."""
+"""Maximum number of requests in a batch."""
 BATCH_BYTES_MAX = 256 * 1024
-"""The most a batch sends to a replica in one message. A single larger request goes alone."""
+"""Maximum size of a batch's message to a replica. A larger request is sent in its own message."""
 LEAST_SHARE = 0.5
-"""Requests with less than this part of the longest time for replicas go alone. They would cut short
-the time of the others."""
+"""The fraction of the replica timeout that a request must have left to join a batch.
+
+A request with less time would shorten the deadline of the others.
+"""
 
 Request = TypeVar("Request", ClientGet, ClientPut)
 Done = TypeVar("Done")
 
 
 def named_level(wanted: int) -> int:
-    """The level that the R or W of a request stands for, 0 if it is none.
+    """Return the consistency level encoded in a request's R or W, or 0 if it is a plain count.
 
-    Requests of one frame have one level nearly always; those that differ from the first go alone.
+    The requests in a frame almost always share a level. Those that differ from the first are not
+    batched.
     """
     return wanted if wanted < 0 else 0
 
 
 def least_deadline_ms(here: CoordinatingNode, now: Instant) -> int:
-    """The earliest deadline with which a request may be part of a batch."""
+    """Return the earliest deadline that a request can have and still join a batch."""
     return now.wall_ms + int(LEAST_SHARE * here.timing.replica_timeout_ms)
 
 
 Member = tuple[Request, int, Done, int]
-"""(a request, the partition of its key, what this node itself has done of it, the bytes that are
-sent of it)."""
+"""A batched request: (request, partition, result of the local read or write, bytes to send)."""
 
 
 class RequestBatch(RequestCoordinator, Generic[Request, Done]):
-    """Coordinates requests of one client whose replicas are the same, all in their own places."""
+    """Coordinator for several requests from one client that go to the same primary replicas."""
 
     op: ClassVar[str]
     """`put` or `get`."""
     agreement: ClassVar[type[ReplicaPutAck] | type[ReplicaSame]]
-    """How a replica says yes."""
+    """The message type with which a replica acknowledges the batch."""
 
     def __init__(
         self,
@@ -91,54 +93,56 @@ class RequestBatch(RequestCoordinator, Generic[Request, Done]):
         latest_ms = now.wall_ms + here.timing.replica_timeout_ms
         super().__init__(here, Origin(client, 0), latest_ms, now)
         self.size = len(members)
-        """How many have not left the batch."""
+        """The number of requests that have not been detached."""
         self._table = table
         self._defaults, self._default_mode = here.quorum.config, int(here.quorum.mode)
-        """What these requests started with, whatever the node is told later."""
+        """The defaults when the batch started. Later quorum changes do not affect the batch."""
         self.slots = slots
-        requests, partitions, done_here, _ = zip(*members, strict=True)
+        requests, partitions, local_results, _ = zip(*members, strict=True)
         self._requests: Sequence[Request] = requests
         self._partitions: Sequence[int] = partitions
-        self._done_here: Sequence[Done] = done_here
+        self._done_here: Sequence[Done] = local_results
         self._apart: dict[int, RequestCoordinator] = {}
-        """Those that left, by their places in the batch."""
+        """The coordinators of detached requests, by batch index."""
         self._ids: dict[int, int] = {}
-        """Under which id each of them left."""
+        """The ID that each detached coordinator was created with, by batch index."""
 
     def subject(self) -> Subject:
         return Subject(self.op, b"", -1, self.slots)
 
     def _begin(self, needed: int) -> None:
-        """This node has done what is asked of the others."""
+        """Create the quorum, count this node's own acknowledgment, and set the deadlines."""
         self._quorum = self.slots.quorum(needed)
         self._quorum.add_ack(self.here.name)
         deadlines = [request.deadline_ms for request in self._requests]
         self._ends_ms = min(self.deadline_ms, max(deadlines))
-        """When the last of them is over; `deadline_ms` is when the first is."""
+        """The latest deadline in the batch. `deadline_ms` is the earliest."""
         self.deadline_ms = min(self.deadline_ms, *deadlines)
 
-    # ------------------------------------------------------------ answers
+    # ------------------------------------------------------------ replies
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
         if isinstance(message, ReplicaPutAck | ReplicaSame):
             self._agree(sender, message.except_indices, now)
         elif isinstance(message, ReplicaPutReport | ReplicaGetReply):
-            one = self._part_to_hear(sender, message.index)
-            if one is not None:
-                self._table.step(one, now, one.on_reply, sender, message)
+            coordinator = self._part_to_hear(sender, message.index)
+            if coordinator is not None:
+                self._table.step(coordinator, now, coordinator.on_reply, sender, message)
         elif isinstance(message, ReplicaRefused):
             self.on_link_lost(sender, now)
 
     def _agree(self, sender: str, except_indices: Sequence[int], now: Instant) -> None:
-        """A replica says yes to all except those at some indices, of which it says more."""
+        """Count an acknowledgment, detaching the requests that the replica reports separately."""
         if not self._quorum.is_waiting_for(sender):
             return
-        for at in except_indices:
-            self._part(at)
+        for index in except_indices:
+            self._part(index)
         self._quorum.add_ack(sender)
-        for at, one in self._listening():
-            if at not in except_indices:
-                self._table.step(one, now, one.on_reply, sender, self.agreement(one.id))
+        for index, coordinator in self._listening():
+            if index not in except_indices:
+                self._table.step(
+                    coordinator, now, coordinator.on_reply, sender, self.agreement(coordinator.id)
+                )
         self._consider()
 
     def _consider(self) -> None:
@@ -152,68 +156,76 @@ class RequestBatch(RequestCoordinator, Generic[Request, Done]):
 
     @abstractmethod
     def _answer_all(self, acked: tuple[str, ...]) -> None:
-        """Answer those that have not left the batch."""
+        """Respond to every request that has not been detached."""
 
-    # ------------------------------------------------------------ leaving the batch
+    # ------------------------------------------------------------ detached requests
 
     @abstractmethod
     def _alone(self, at: int) -> RequestCoordinator:
-        """A coordinator for the request at this place, as far as the batch has come."""
+        """Return a coordinator for the request at `index`, initialized with the batch's state."""
 
     def _part(self, at: int) -> RequestCoordinator:
-        """The request at this place, on its own from now on. Raises `ProtocolError`."""
-        one = self._apart.get(at)
-        if one is None:
+        """Detach the request at `index` and return its coordinator. Raises `ProtocolError`."""
+        coordinator = self._apart.get(at)
+        if coordinator is None:
             if not 0 <= at < len(self._requests):
                 raise ProtocolError(
                     f"index {at} is out of range for a batch of {len(self._requests)}"
                 )
-            one = self._apart[at] = self._alone(at)
-            self._ids[at] = one.id
+            coordinator = self._apart[at] = self._alone(at)
+            self._ids[at] = coordinator.id
             self.size -= 1
-            self._table.adopt(one)
-        return one
+            self._table.adopt(coordinator)
+        return coordinator
 
     def _part_all(self) -> None:
-        for at in range(len(self._requests)):
-            self._part(at)
+        for index in range(len(self._requests)):
+            self._part(index)
 
     def _listening(self) -> list[tuple[int, RequestCoordinator]]:
-        """Those that left and wait for answers to the batch's messages, with their places."""
+        """Return (index, coordinator) for detached requests that await replies to the batch."""
         ids = self._ids
-        return [(at, one) for at, one in self._apart.items() if not one.done and one.id == ids[at]]
+        return [
+            (index, request)
+            for index, request in self._apart.items()
+            if not request.done and request.id == ids[index]
+        ]
 
     def _part_to_hear(self, sender: str, at: int) -> RequestCoordinator | None:
-        """Who at this place is to hear of an answer about it alone; None if nobody is any more.
+        """Return the coordinator for a reply about the request at `index`, detaching it if needed.
 
-        Raises `ProtocolError`.
+        Returns None if the reply is no longer expected. Raises `ProtocolError` if the index is out
+        of range.
         """
         if at not in self._apart and not self._quorum.is_waiting_for(sender):
             return None
-        one = self._part(at)
-        return one if one.id == self._ids[at] and not one.done else None
+        coordinator = self._part(at)
+        return coordinator if coordinator.id == self._ids[at] and not coordinator.done else None
 
     def unfinished(self) -> list[Unfinished]:
         client = self.origin.client
         return [
             (self._again(request), Origin(client, request.id))
-            for at, request in enumerate(self._requests)
-            if at not in self._apart
+            for index, request in enumerate(self._requests)
+            if index not in self._apart
         ]
 
     def _kept(self, wanted: int, count: int) -> int:
-        """The R or W with which a request leaves, whatever the node is told later: its level, or
-        the usual one, and `count` where that is a number of replicas."""
+        """Return an explicit R or W for a detached request, so that new defaults do not affect it.
+
+        The result is the request's consistency level (or the default level), or `count` if that
+        level is a plain number of replicas.
+        """
         level = self.here.quorum.level_of(wanted)
         return count if level == Level.QUORUM else level
 
     def _again(self, request: Request) -> Request:
-        """The request as it is taken up again."""
+        """Return `request` in the form in which it is restarted after a ring change."""
         return request
 
     @property
     def _matters(self) -> bool:
-        """Whether anything is still to be decided when replicas are silent."""
+        """Whether a missing reply still requires action from the requests in the batch."""
         return not self.answered
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
@@ -222,8 +234,8 @@ class RequestBatch(RequestCoordinator, Generic[Request, Done]):
         if self._matters:
             self._part_all()
         self._quorum.add_failure(peer)
-        for _, one in self._listening():
-            self._table.step(one, now, one.on_link_lost, peer)
+        for _, coordinator in self._listening():
+            self._table.step(coordinator, now, coordinator.on_link_lost, peer)
         self._consider()
 
     def on_deadline(self, now: Instant) -> None:
@@ -231,69 +243,71 @@ class RequestBatch(RequestCoordinator, Generic[Request, Done]):
             self._part_all()
         self.deadline_ms = self._ends_ms
         if self.is_over(now) or not self._listening():
-            self.done = True  # else some have more time, and hear answers through this
+            self.done = True  # Otherwise, keep relaying replies to requests with time left.
 
 
 class Gathering(Generic[Request, Done]):
-    """Requests of a frame that go to the same replicas."""
+    """The requests from one frame that go to the same replicas."""
 
     def __init__(self, slots: Slots) -> None:
         self.slots = slots
         self.members: list[Member[Request, Done]] = []
 
     def parts(self, bytes_max: int) -> Iterator[list[Member[Request, Done]]]:
-        """As many at a time as a batch may have; one that is too large alone."""
-        part: list[Member[Request, Done]] = []
-        left_bytes = bytes_max
-        for member in self.members:
-            left_bytes -= member[3]
-            if part and (left_bytes < 0 or len(part) == BATCH_MAX):
-                yield part
-                part, left_bytes = [], bytes_max - member[3]
-            part.append(member)
-        if part:
-            yield part
+        """Yield batch-sized chunks of the entries. An oversized request gets its own chunk."""
+        chunk: list[Member[Request, Done]] = []
+        remaining_bytes = bytes_max
+        for entry in self.members:
+            remaining_bytes -= entry[3]
+            if chunk and (remaining_bytes < 0 or len(chunk) == BATCH_MAX):
+                yield chunk
+                chunk, remaining_bytes = [], bytes_max - entry[3]
+            chunk.append(entry)
+        if chunk:
+            yield chunk
 
 
 class Grouping(Generic[Request, Done]):
-    """The requests of a frame, by who owns their keys."""
+    """A helper that groups the requests of a frame by replica set."""
 
     def __init__(
         self, here: CoordinatingNode, slots: SlotChooser, *, level: int, reads: bool
     ) -> None:
-        """`level`: of all requests, 0 for the default; `reads`: whether they are gets."""
+        """Group requests at `level` (0 for the default). `reads` is true for gets."""
         self._bytes_max = min(BATCH_BYTES_MAX, here.limits.frame_bytes_max // 2)
         self._own_name = here.name
         self._slots, self._level, self._reads = slots, level, reads
         self._owners = here.ring.map.owners
         self._moving = {} if reads else here.ring.moving
-        """Reads need one row only."""
+        """Pending replica sets by partition. Empty for reads, which use only one replica set."""
         self._by_owners: dict[Hashable, Gathering[Request, Done] | None] = {}
-        """By the row that answers reads; while some partitions move, by the second row, too."""
+        """Buckets cached by read replica set, and by pending replica set while ranges move."""
         self._by_replicas: dict[Hashable, Gathering[Request, Done]] = {}
 
     def of(self, partition: int) -> Gathering[Request, Done] | None:
-        """Where to put a request for a key of this partition; None if it goes alone, as an owner is
-        away, or this node is none."""
-        rows: Hashable = self._owners[partition]
+        """Return the bucket for a request in `partition`, or None if it cannot be batched.
+
+        A request cannot be batched if a primary is unreachable or this node is not a primary.
+        """
+        replica_sets: Hashable = self._owners[partition]
         if self._moving:
-            rows = rows, self._moving.get(partition)
+            replica_sets = replica_sets, self._moving.get(partition)
         try:
-            return self._by_owners[rows]
+            return self._by_owners[replica_sets]
         except KeyError:
-            found = self._by_owners[rows] = self._find(partition)
-            return found
+            bucket = self._by_owners[replica_sets] = self._find(partition)
+            return bucket
 
     def _find(self, partition: int) -> Gathering[Request, Done] | None:
-        slots = self._slots.choose(partition, 0, self._level, reads=self._reads)
-        if self._own_name not in slots.read_row.by_node:
+        plan = self._slots.choose(partition, 0, self._level, reads=self._reads)
+        if self._own_name not in plan.read_row.by_node:
             return None
-        if slots.degraded and not slots.only_far_centers_away:
+        if plan.degraded and not plan.only_far_centers_away:
             return None
-        return self._by_replicas.setdefault(slots.alike, Gathering(slots))
+        return self._by_replicas.setdefault(plan.alike, Gathering(plan))
 
     def parts(self) -> Iterator[tuple[Slots, list[Member[Request, Done]]]]:
-        """The requests of each batch to be made, with its slots."""
-        for gathering in self._by_replicas.values():
-            for members in gathering.parts(self._bytes_max):
-                yield gathering.slots, members
+        """Yield the replica plan and the entries of each batch."""
+        for bucket in self._by_replicas.values():
+            for entries in bucket.parts(self._bytes_max):
+                yield bucket.slots, entries

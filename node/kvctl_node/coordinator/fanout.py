@@ -1,13 +1,15 @@
-"""Sending a put to the other replicas.
+"""Fan-out of a put to the other replicas.
 
-To each other data center it is sent once, and one owner there passes it on. All of them answer to
-this node, which leaves a hint for whoever does not. A retry is relayed by another owner.
+A put is sent to each remote data center once, and a replica there relays it to the others. A retry
+uses a different relay. Every replica responds directly to the coordinator, which stores a hint for
+any that does not.
 
-Where some owner is away, its stand-in is told whom it stands in for. For an owner without one a
-hint is kept here. If all owners in a data center miss the put, they share one hint.
+The message to a fallback names the unreachable primary that it replaces. For a primary without a
+fallback, the coordinator stores the hint itself. If all replicas in a data center miss the put,
+they share one hint.
 
-While a partition moves, both of its rows get the put. Only those who answer reads say what they had
-held.
+While a range moves, both its old and new replicas receive the put. Only the replicas that serve
+reads report the versions that they held before.
 """
 
 from __future__ import annotations
@@ -23,22 +25,22 @@ from kvctl_node.protocol.peer_messages import RelayedPut, ReplicaPut, ReplicaPut
 def spread(
     here: CoordinatingNode, slots: Slots, message: ReplicaPut | ReplicaPuts, attempt: int = 0
 ) -> None:
-    """Send the message to everybody in `slots`. HOT PATH."""
-    stand_ins = slots.stand_ins
-    if not (stand_ins or slots.relays or slots.in_read_row):
+    """Send `message` to every other node in `plan`. HOT PATH."""
+    fallbacks = slots.stand_ins
+    if not (fallbacks or slots.relays or slots.in_read_row):
         here.outbox.send_to_all(slots.others, message)
         return
     relayed = {node for owners in slots.relays for node in owners}
     direct = [node for node in slots.others if node not in relayed]
-    reads = slots.read_row.by_node
+    read_replicas = slots.read_row.by_node
     for node in direct:
-        if node in stand_ins:
-            told = msgspec.structs.replace(message, stands_for=stand_ins[node])
-            here.outbox.send(node, told)
-        elif node in reads:
+        if node in fallbacks:
+            hinted = msgspec.structs.replace(message, stands_for=fallbacks[node])
+            here.outbox.send(node, hinted)
+        elif node in read_replicas:
             here.outbox.send(node, message)
-    # Those who cannot say what the key held come after those who can.
-    others = [node for node in direct if node not in reads]
+    # Replicas that cannot report their previous versions are sent the put last.
+    others = [node for node in direct if node not in read_replicas]
     here.outbox.send_to_all(others, msgspec.structs.replace(message, report=False))
     for owners in slots.relays:
         relay = owners[attempt % len(owners)]
@@ -49,8 +51,7 @@ def spread(
 def keep_hints_for_away(
     here: CoordinatingNode, slots: Slots, partition: int, key: bytes, now: Instant
 ) -> None:
-    """Keep the copy here for the primary that this node stands in for, and for those without a
-    stand-in."""
+    """Store hints for the primary that this node replaces and for those without a fallback."""
     if here.name in slots.stand_ins:
         here.handoff.keep([slots.stand_ins[here.name]], partition, key, now, counted=True)
     keep_hints_here(here, slots.missing, partition, key, now)
@@ -59,6 +60,6 @@ def keep_hints_for_away(
 def keep_hints_here(
     here: CoordinatingNode, primaries: tuple[str, ...], partition: int, key: bytes, now: Instant
 ) -> None:
-    """Keep the copy here for primaries that miss it, where nobody stands in."""
+    """Store expiring hints on this node for primaries that missed a write."""
     targets = here.handoff.targets.of_owners(primaries, partition)
     here.handoff.keep(targets, partition, key, now, counted=False)

@@ -1,12 +1,13 @@
-"""A request that is handed, once, to a node that holds the key.
+"""Forwarding of a request to a replica of its key.
 
-A node that fills no slot of the key passes the request to one that does, and passes the answer
-back. The target never forwards again. A forwarded put can outlive this node, so its client has to
-know of it: it may forbid that at first (`ClientPut.may_forward`).
+A node that is not in the key's replica plan forwards the request to a node that is, and relays the
+response. The target never forwards the request again. A forwarded put can outlive the forwarding
+node, so a client can forbid forwarding until it is prepared for that (`ClientPut.may_forward`).
 
-If the target falls silent, a get is `unavailable`, and another node is asked at once. Whether a put
-was applied cannot be known. So this node is silent about it, too: then its client sends the put
-again under the same id, as soon as the target can no longer act on it, and not before.
+If the target does not respond, a get fails with `unavailable` and the client immediately tries
+another node. The outcome of a put is unknown in that case, so this node sends no response. The
+client then retries with the same request ID, but only once the target can no longer apply the first
+attempt.
 """
 
 from __future__ import annotations
@@ -29,11 +30,11 @@ from kvctl_node.protocol.client_messages import ClientGet, ClientPut, Failed
 from kvctl_node.protocol.peer_messages import Forward, ForwardReply, ReplicaRefused
 
 REPLY_ALLOWANCE_MS: Final = 250
-"""The forwarder waits this much longer than the target, so that the target's own answer arrives."""
+"""Extra time that the forwarder waits beyond the target's deadline for the response to arrive."""
 
 
 class ForwardedRequest(RequestCoordinator):
-    """Waits for the answer of the node that coordinates it."""
+    """A request that has been forwarded and awaits the remote coordinator's response."""
 
     is_elsewhere = True
     is_operation = False
@@ -60,8 +61,8 @@ class ForwardedRequest(RequestCoordinator):
         here, request = self.here, self._request
         targets = self._targets()
         if not targets:
-            why = f"{here.name} cannot reach any replica of the key; nothing was stored"
-            self.fail(FailureKind.UNAVAILABLE, why, WHO_IS_AWAY)
+            message = f"{here.name} cannot reach any replica of the key; nothing was stored"
+            self.fail(FailureKind.UNAVAILABLE, message, WHO_IS_AWAY)
             return
         target = self._target = self._rng.choice(targets)
         watch = self._detector.watched.get(target)
@@ -69,23 +70,23 @@ class ForwardedRequest(RequestCoordinator):
         here.outbox.send(target, Forward(self.id, request, generation))
 
     def _targets(self) -> list[str]:
-        """Who fills a slot of the key: owners first, and those in this data center."""
-        slots, centers, own_name = self._slots, self.here.ring.centers, self.here.name
-        nodes = slots.groups[0].nodes if slots.groups else slots.by_node
-        primaries = [node for node in nodes if not slots.stands_for(node)]
+        """Return the nodes to forward to, preferring primaries and the local data center."""
+        plan, dcs, own_name = self._slots, self.here.ring.centers, self.here.name
+        nodes = plan.groups[0].nodes if plan.groups else plan.by_node
+        primaries = [node for node in nodes if not plan.stands_for(node)]
         targets = primaries or list(nodes)
-        targets = [one for one in targets if centers.get(one) == centers.get(own_name)] or targets
-        # Who still owes an answer to a probe may be about to be found silent.
-        return [one for one in targets if one not in self.here.liveness.owed_s] or targets
+        targets = [target for target in targets if dcs.get(target) == dcs.get(own_name)] or targets
+        # Avoid nodes with an unanswered probe, which may be about to time out.
+        return [target for target in targets if target not in self.here.liveness.owed_s] or targets
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
         if isinstance(message, ForwardReply):
             self.done = True
             self.answer(message.reply)
         elif isinstance(message, ReplicaRefused):
-            # Definitely not applied.
-            why = f"{self._target} rejected the forwarded request: {message.reason}"
-            self.refuse(Failed(self._request.id, message.kind, why))
+            # The request was definitely not applied.
+            reason = f"{self._target} rejected the forwarded request: {message.reason}"
+            self.refuse(Failed(self._request.id, message.kind, reason))
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
         if peer == self._target:
@@ -95,8 +96,8 @@ class ForwardedRequest(RequestCoordinator):
         if isinstance(self._request, ClientPut):
             self.done = True
         else:
-            why = f"the read was forwarded to {self._target}, which did not respond"
-            self.fail(FailureKind.UNAVAILABLE, why)
+            message = f"the read was forwarded to {self._target}, which did not respond"
+            self.fail(FailureKind.UNAVAILABLE, message)
 
     def unfinished(self) -> list[Unfinished]:
         return []

@@ -1,16 +1,18 @@
-"""One get: ask all N, answer at R with the merge, then repair the replicas that differ.
+"""The get coordinator: query N replicas, respond after R, then run read repair.
 
-The coordinator reads its own copy first. It asks the others for theirs *unless the digest is the
-same*. So one round trip is enough whether replicas agree or not, and full copies travel only where
-they differ. Then a `ReadRound` has the merge, and what each replica holds.
+The coordinator reads its own record first and sends the digest to the other replicas, which return
+their record only if it differs. One round trip therefore suffices whether or not the replicas
+agree, and full records are transferred only on a mismatch. A `ReadResolver` then merges the records
+and tracks what each replica holds.
 
-Only authoritative answers count toward R. A replica that is rebuilding, or whose record is damaged,
-does not prove that the key is absent. With fewer than R authoritative answers the get is
-`unavailable`, never "not found".
+Only authoritative responses count toward R. A replica that is rebuilding or has a corrupt record
+cannot prove that the key is absent. With fewer than R authoritative responses, the get fails with
+`unavailable` rather than returning "not found".
 
-After the answer the coordinator goes on collecting. Every primary that held something else, or
-nothing, is sent the merge (read repair, Dynamo §5). A blocking repair happens before the answer:
-then N - R + 1 replicas hold the merge, every later read quorum meets it, and reads are monotonic.
+The coordinator keeps collecting replies after it responds, and sends the merged object to every
+primary that had a different record or none (read repair, Dynamo §5). Blocking read repair runs
+before the response instead. It waits until N - R + 1 replicas hold the merged object, so every
+later read quorum includes one of them and reads are monotonic.
 """
 
 from __future__ import annotations
@@ -47,14 +49,14 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.replication.replica.service import testimony_of
 
-# Plain integers: reading a member of an enum costs as much as a small call.
+# Use plain integers, because accessing an enum member costs as much as a small function call.
 _ABSENT = int(ReplicaState.ABSENT)
 _NOT_AUTHORITATIVE = int(ReplicaState.NOT_AUTHORITATIVE)
 _BLOCKING = int(RepairMode.BLOCKING)
 
 
 class GetCoordinator(RequestCoordinator):
-    """Coordinates one get, at a node that fills a slot of its key."""
+    """Coordinator for a single get, on a node that is in the key's replica plan."""
 
     def __init__(
         self,
@@ -70,36 +72,38 @@ class GetCoordinator(RequestCoordinator):
         self._partition = partition
         self._slots = slots
         self._r = request.r if request.r > 0 else here.quorum.r
-        if slots.groups:  # of this data center, the only one that is asked
+        if slots.groups:  # Only the local data center is queried.
             self._r = slots.groups[0].needed
         self._local: Record | None = None
         self._round: ReadRound | None = None
-        """None while everybody who answered holds what this node does."""
+        """The resolver, or None while every response so far matches the local record."""
         self._repairing: Quorum | None = None
 
     def start(self, now: Instant) -> None:
-        here, request, slots = self.here, self._request, self._slots
-        if self._r > len(slots.by_node):
-            why = f"read quorum not met: {who_is_there(slots)}, R={self._r} required"
-            self.fail(FailureKind.UNAVAILABLE, why, WHO_IS_AWAY)
+        here, request, plan = self.here, self._request, self._slots
+        if self._r > len(plan.by_node):
+            reason = f"read quorum not met: {who_is_there(plan)}, R={self._r} required"
+            self.fail(FailureKind.UNAVAILABLE, reason, WHO_IS_AWAY)
             return
         needed = self._r if request.repair != _BLOCKING else self._answers_to_vouch()
-        quorum = self._quorum = slots.quorum(needed)
+        quorum = self._quorum = plan.quorum(needed)
         own = here.name
-        local, counts = here.replica.witness(self._partition, request.key)
+        local, is_authoritative = here.replica.witness(self._partition, request.key)
         self._local = local
-        if counts:
+        if is_authoritative:
             quorum.add_ack(own)
         else:
             self._add(own, *testimony_of(local, counts=False))
-        known = b"" if local is None else local.digest
-        message = ReplicaGet(self.id, request.key, known, self.deadline_ms)
-        here.outbox.send_to_all(slots.others, message)
+        digest = b"" if local is None else local.digest
+        message = ReplicaGet(self.id, request.key, digest, self.deadline_ms)
+        here.outbox.send_to_all(plan.others, message)
         self._consider(now)
 
     def go_on(self, local: Record, quorum: Quorum, *, answered: bool) -> None:
-        """Instead of `start`: copies were asked for already, and those in `quorum` are as the one
-        here."""
+        """Take over a get from a batch, in place of `start`.
+
+        The batch has already queried the replicas. Those acknowledged in `quorum` match `local`.
+        """
         self._quorum = self._slots.quorum(self._r).add_all(quorum)
         self._local, self.answered = local, answered
 
@@ -107,7 +111,7 @@ class GetCoordinator(RequestCoordinator):
         if isinstance(message, ReplicaRefused):
             self.on_link_lost(sender, now)
         elif self._repairing is not None:
-            # The answer will be what is being repaired: copies that come now are no part of it.
+            # The response must be the object that is being repaired, so ignore late records.
             if isinstance(message, ReplicaPutAck):
                 self._repairing.add_ack(sender)
                 self._consider_repair(now)
@@ -121,11 +125,11 @@ class GetCoordinator(RequestCoordinator):
             self._consider(now)
 
     def _add(self, node: str, state: int, content: bytes, recent: bytes) -> None:
-        """A replica does not hold what this node does, or cannot say."""
+        """Process a response that differs from the local record or is not authoritative."""
         if state == _ABSENT and self._local is None and self._round is None:
             self._quorum.add_ack(node)
         elif state == _NOT_AUTHORITATIVE and self._slots.stands_for(node):
-            self._quorum.add_failure(node)  # no surprise in a stand-in
+            self._quorum.add_failure(node)  # A fallback is not expected to have the key.
         else:
             self._begin_round().add(node, state, content, recent)
 
@@ -144,7 +148,7 @@ class GetCoordinator(RequestCoordinator):
                 else:
                     self.answer(self._success())
             elif quorum.is_missed:
-                self._fail()  # and go on collecting: whoever differs is mended all the same
+                self._fail()  # Keep collecting replies so that read repair still runs.
         if self.answered and quorum.complete:
             self._finish(now)
 
@@ -160,7 +164,7 @@ class GetCoordinator(RequestCoordinator):
 
     @property
     def _is_moving(self) -> bool:
-        """Whether there is something to be read, and other owners will soon be asked for it."""
+        """Whether the key has data and its range is moving to other replicas."""
         return self._partition in self.here.ring.moving and bool(self._content)
 
     def _success(self) -> GetDone:
@@ -174,7 +178,7 @@ class GetCoordinator(RequestCoordinator):
         )
 
     def _answers_to_vouch(self) -> int:
-        """The answers needed. A blocking read has to know of N - R + 1 replicas what they hold."""
+        """Return the responses that a blocking read needs: the larger of R and N - R + 1."""
         return max(self._r, self._slots.size - self._r + 1)
 
     def _fail(self) -> None:
@@ -183,11 +187,11 @@ class GetCoordinator(RequestCoordinator):
             f"{why_too_few(self._quorum, self._slots, self.here.liveness, self._r)}"
         )
         hint = WHO_IS_AWAY
-        unproven = self._unproven()
-        if unproven:
+        non_authoritative = self._unproven()
+        if non_authoritative:
             message = (
                 f"read quorum not met: fewer than R={self._r} replicas have authoritative data "
-                f"for the key (rebuilding or corrupt: {', '.join(unproven)})"
+                f"for the key (rebuilding or corrupt: {', '.join(non_authoritative)})"
             )
             hint = (
                 "rebuilding needs more replicas online; find the down nodes with `kvctl status`, "
@@ -196,38 +200,40 @@ class GetCoordinator(RequestCoordinator):
         self.answer(Failed(self.origin.request_id, FailureKind.UNAVAILABLE, message, hint))
 
     def _unproven(self) -> list[str]:
-        """The primaries that answered, and whose answers are not authoritative."""
+        """Return the primaries that responded but are rebuilding or have a corrupt record."""
         if self._round is None:
             return []
-        said = {*self._round.held, *self._round.unsure}
-        return [node for node in self._quorum.lost if node in said]
+        responded = {*self._round.held, *self._round.unsure}
+        return [node for node in self._quorum.lost if node in responded]
 
-    # ------------------------------------------------------------ repair
+    # ------------------------------------------------------------ read repair
 
     def _repair_first(self, now: Instant) -> None:
-        """Blocking mode: have the merge at a quorum before answering; in both rows, if the
-        partition moves, since later reads may go to either."""
-        found, ring = self._begin_round(), self.here.ring
-        content = found.content
+        """Write the merged object to a quorum before responding.
+
+        If the range is moving, both replica sets need a quorum, because later reads may use either.
+        """
+        resolver, ring = self._begin_round(), self.here.ring
+        content = resolver.content
         needed = self._slots.size - self._r + 1
-        second, second_r = ring.moving.get(self._partition, ()), ring.moving_r
-        if self._slots.groups:  # of this data center only
-            second = ring.near(second)
-            second_r = majority(len(second))
+        pending, pending_r = ring.moving.get(self._partition, ()), ring.moving_r
+        if self._slots.groups:  # Only the local data center counts.
+            pending = ring.near(pending)
+            pending_r = majority(len(pending))
         groups = [Group(needed, self._slots.by_node, self._slots.size)]
-        if second:
-            groups.append(Group(len(second) - second_r + 1, second, len(second)))
-        repairing = self._repairing = Quorum(groups, {*self._slots.by_node, *second})
-        for node, held in found.held.items():
+        if pending:
+            groups.append(Group(len(pending) - pending_r + 1, pending, len(pending)))
+        quorum = self._repairing = Quorum(groups, {*self._slots.by_node, *pending})
+        for node, held in resolver.held.items():
             if held == content:
-                repairing.add_ack(node)
-        unasked = [node for node in second if node not in self._slots.by_node]
-        for node in unasked:
+                quorum.add_ack(node)
+        unqueried = [node for node in pending if node not in self._slots.by_node]
+        for node in unqueried:
             if not self.here.liveness.can_reach(node):
-                repairing.add_failure(node)
-        self._mend(found, now, unasked)
-        if found.held.get(self.here.name) == content:
-            repairing.add_ack(self.here.name)
+                quorum.add_failure(node)
+        self._mend(resolver, now, unqueried)
+        if resolver.held.get(self.here.name) == content:
+            quorum.add_ack(self.here.name)
         self._consider_repair(now)
 
     def _consider_repair(self, now: Instant) -> None:
@@ -240,23 +246,24 @@ class GetCoordinator(RequestCoordinator):
             self.done = True
 
     def _finish(self, now: Instant) -> None:
-        """All answers are in: mend whoever differs, in the background."""
+        """Finish the get and start asynchronous read repair of any stale replicas."""
         self.done = True
         if self._round is not None:
             self._mend(self._round, now)
 
     def _mend(self, found: ReadRound, now: Instant, unasked: Sequence[str] = ()) -> None:
-        """Send the merge to every primary that answered and does not hold it, and to `unasked`.
+        """Send the merged object to each stale primary that responded, and to `unqueried`.
 
-        It is an ordinary write, and nobody has to wait for the answers: whoever misses it is found
-        by the next read. Stand-ins are left alone: what they keep is on its way home as a hint.
+        Read repair is an ordinary write that does not need to be awaited, because the next read
+        detects a replica that missed it. Fallbacks are skipped, since they hold the record only for
+        hinted handoff.
         """
         here, key, content = self.here, self._request.key, found.content
         if not content:
             return
-        stand_ins = self._slots.stand_ins
+        fallbacks = self._slots.stand_ins
         stale = [
-            node for node, held in found.held.items() if held != content and node not in stand_ins
+            node for node, held in found.held.items() if held != content and node not in fallbacks
         ]
         stale += [*found.unsure, *unasked]
         recent = encode_recent(found.recent)
@@ -273,7 +280,7 @@ class GetCoordinator(RequestCoordinator):
         here.outbox.record("read_repaired", key=key.decode("utf-8", "replace"), nodes=stale)
         found.held.update(dict.fromkeys(stale, content))
 
-    # ------------------------------------------------------------ the rest
+    # ------------------------------------------------------------ failures and explanations
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
         if self._repairing is not None:
@@ -304,7 +311,7 @@ class GetCoordinator(RequestCoordinator):
         return [(actor, counter, at_ms) for at_ms, _, _, actor, counter, *_ in recent.applied]
 
     def _explain(self) -> dict[str, Any]:
-        """Who answered with which clock, and who dominated."""
+        """Return the `--explain` data: each replica's vector clock and whether it is current."""
         content = self._content
         held_by = (
             dict.fromkeys(self._quorum.acked, content) if self._round is None else self._round.held

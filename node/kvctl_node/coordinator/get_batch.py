@@ -1,4 +1,4 @@
-"""Gets that came together and ask the same replicas (`request_batch`)."""
+"""Batching of gets that arrive together and query the same replicas (see `batch`)."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from kvctl_node.protocol.client_messages import ClientGet, GetDone
 from kvctl_node.protocol.peer_messages import ReplicaGets, ReplicaSame
 
 OVERHEAD_BYTES = 32
-"""Of a get in a message, besides its key."""
+"""Message overhead per get, excluding the key."""
 
 
 class GetBatch(RequestBatch[ClientGet, Record]):
-    """Coordinates gets without special options, on authoritative copies."""
+    """Coordinator for a batch of gets that use default options and authoritative records."""
 
     op = "get"
     agreement = ReplicaSame
@@ -42,14 +42,14 @@ class GetBatch(RequestBatch[ClientGet, Record]):
         self._consider()
 
     def _answer_all(self, acked: tuple[str, ...]) -> None:
-        name, apart = self.here.name, self._apart
-        copies = enumerate(zip(self._requests, self._done_here, strict=True))
+        name, detached = self.here.name, self._apart
+        records = enumerate(zip(self._requests, self._done_here, strict=True))
         self.here.outbox.reply_all(
             self.origin.client,
             [
                 GetDone(request.id, record.content, name, acked)
-                for at, (request, record) in copies
-                if at not in apart
+                for index, (request, record) in records
+                if index not in detached
             ],
         )
 
@@ -58,15 +58,15 @@ class GetBatch(RequestBatch[ClientGet, Record]):
         r = self._kept(request.r, self._defaults.r)
         request = msgspec.structs.replace(request, r=r, mode=self._default_mode)
         origin = Origin(self.origin.client, request.id)
-        one = GetCoordinator(
+        coordinator = GetCoordinator(
             self.here, request, self._partitions[at], self.slots, origin, self.began
         )
-        one.go_on(self._done_here[at], self._quorum, answered=self.answered)
-        return one
+        coordinator.go_on(self._done_here[at], self._quorum, answered=self.answered)
+        return coordinator
 
 
 class GetBatching(NamedTuple):
-    """Makes batches of the gets of a frame."""
+    """A factory that groups the gets of a frame into batches."""
 
     here: CoordinatingNode
     slots: SlotChooser
@@ -76,38 +76,38 @@ class GetBatching(NamedTuple):
     def batches_of(
         self, client: bytes, requests: Sequence[ClientGet], now: Instant
     ) -> tuple[list[GetBatch], list[ClientGet]]:
-        """Batches to be started, and the gets that have to go alone. HOT PATH.
+        """Return the batches to start and the gets to coordinate individually. HOT PATH.
 
-        A get goes alone if anything about it is special: what it asks for, how long it may take, an
-        owner that is away, or a copy here that is missing or damaged. The caller has made sure that
-        copies are authoritative (`Replica.all_authoritative`).
+        A get is not batched if it has non-default options or a short deadline, if a primary is
+        unreachable, or if the local record is missing or corrupt. The caller must ensure that local
+        records are authoritative (`Replica.all_authoritative`).
         """
-        here, table, reason_against = self.here, self.table, self.checks.refusal
+        here, table, validate = self.here, self.table, self.checks.refusal
         read, partition_of = here.storage.get, here.ring.map.partition_of
         level = named_level(requests[0].r)
-        usual_r = (level,) if level else here.quorum.usual_r
-        least_ms = least_deadline_ms(here, now)
-        grouping: Grouping[ClientGet, Record] = Grouping(here, self.slots, level=level, reads=True)
-        alone: list[ClientGet] = []
+        batchable_r = (level,) if level else here.quorum.usual_r
+        min_deadline_ms = least_deadline_ms(here, now)
+        grouper: Grouping[ClientGet, Record] = Grouping(here, self.slots, level=level, reads=True)
+        unbatched: list[ClientGet] = []
         for request in requests:
             key = request.key
             if (
-                request.deadline_ms >= least_ms
-                and request.r in usual_r
+                request.deadline_ms >= min_deadline_ms
+                and request.r in batchable_r
                 and not (request.mode or request.repair or request.explain or request.lists)
-                and reason_against(request, now) is None
+                and validate(request, now) is None
             ):
                 partition = partition_of(key)
-                gathering = grouping.of(partition)
-                if gathering is not None:
+                bucket = grouper.of(partition)
+                if bucket is not None:
                     try:
                         record = read(partition, key)
                     except CorruptRecordError:
                         record = None
                     if record is not None:
                         size_bytes = len(key) + OVERHEAD_BYTES
-                        gathering.members.append((request, partition, record, size_bytes))
+                        bucket.members.append((request, partition, record, size_bytes))
                         continue
-            alone.append(request)
-        parts = grouping.parts()
-        return [GetBatch(here, table, client, *part, now) for part in parts], alone
+            unbatched.append(request)
+        parts = grouper.parts()
+        return [GetBatch(here, table, client, *part, now) for part in parts], unbatched

@@ -1,10 +1,9 @@
-"""The requests in flight at this node, from their first step to their last.
+"""The table of requests that this node is coordinating.
 
-The table hands a request the replies of other nodes, which carry the id of their question. If the
-request is over, a reply is ignored. It also tells the request about lost links and about its
-deadline, and counts the clients that still wait. A request may stay after it has answered its
-client, because repair and handoff need the late replies. If there are too many of these, the oldest
-go.
+The table routes each peer reply to its request by ID, and ignores replies to finished requests. It
+also notifies requests of lost links and deadlines, and counts unanswered requests for backpressure.
+A request can remain in the table after responding to its client, because read repair and hinted
+handoff need the late replies. If too many such requests accumulate, the oldest are evicted.
 """
 
 from __future__ import annotations
@@ -20,39 +19,41 @@ from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut
 
 RESOLUTION_MS: Final = 32
-"""How much later than its deadline a request may be told of it, so that the node does not wake up
-for each of them: most are over by then."""
+"""Granularity of deadline timers. Most requests finish in time, so wakeups are coalesced."""
 COLLECTING_MAX: Final = 65_536
-"""Requests that were answered and still collect late replies; the oldest go beyond this. They leave
-no hints: a replica that missed such a put gets it by a comparison."""
+"""Maximum number of answered requests that still collect late replies.
+
+Beyond this limit, the oldest are evicted without storing hints. A replica that missed such a put
+receives it through anti-entropy.
+"""
 
 
 class RequestsInFlight:
-    """The table, by the ids under which other nodes answer."""
+    """The requests in flight on this node, indexed by the ID that peers reply to."""
 
     def __init__(self, *, unanswered_max: int) -> None:
         self.coordinated: dict[int, RequestCoordinator] = {}
-        """The oldest first."""
+        """The coordinators by ID, oldest first."""
         self.unanswered = 0
-        """Client requests that have no answer yet."""
+        """The number of client requests that are waiting for a response."""
         self.unanswered_max = unanswered_max
-        """Beyond this, new requests are refused as `overloaded`."""
+        """The number of unanswered requests at which new ones are rejected as `overloaded`."""
         self._deadlines: list[tuple[int, int]] = []
-        """A heap of (when, on the monotonic clock, id), of requests that are over, too."""
+        """A heap of (monotonic deadline in ms, request ID), which may include finished requests."""
 
-    # ------------------------------------------------------------ replies, time and links
+    # ------------------------------------------------------------ replies, deadlines and links
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return dict.fromkeys(get_args(Reply), self.on_reply)
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
-        """A node answers a request. HOT PATH."""
+        """Deliver a peer's reply to its request, if that is still in flight. HOT PATH."""
         request = self.coordinated.get(message.id)
         if request is not None:
             self.step(request, now, request.on_reply, sender, message)
 
     def on_tick(self, now: Instant) -> None:
-        """Tell requests whose deadline has come."""
+        """Notify the requests whose deadline has passed."""
         now_ms, deadlines = int(now.monotonic_s * 1000), self._deadlines
         due: list[int] = []
         while deadlines and deadlines[0][0] < now_ms:
@@ -65,20 +66,20 @@ class RequestsInFlight:
                     heappush(deadlines, (request.due_ms, request_id))
 
     def next_s(self) -> float:
-        """When a deadline may come, on the monotonic clock; infinity while nothing waits."""
+        """Return the monotonic time of the next deadline check, or infinity if there is none."""
         if not self._deadlines:
             return math.inf
         return (self._deadlines[0][0] // RESOLUTION_MS + 1) * RESOLUTION_MS / 1000
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
-        """Requests that wait for a peer that is gone need not wait for their deadline."""
+        """Notify all requests that `peer` is unreachable, so that they stop waiting for it."""
         for request in list(self.coordinated.values()):
             self.step(request, now, request.on_link_lost, peer)
 
-    # ------------------------------------------------------------ the life of a request
+    # ------------------------------------------------------------ request lifecycle
 
     def begin(self, request: RequestCoordinator, now: Instant) -> None:
-        """Let a request take its first step, and keep it if there are more."""
+        """Start a request, and add it to the table unless it finishes immediately."""
         request.start(now)
         if request.done:
             return
@@ -87,7 +88,7 @@ class RequestsInFlight:
         self.adopt(request)
 
     def adopt(self, request: RequestCoordinator) -> None:
-        """Keep a request that has been counted already."""
+        """Add a request to the table without changing the `unanswered` count."""
         self.coordinated[request.id] = request
         heappush(self._deadlines, (request.due_ms, request.id))
         if len(self.coordinated) > COLLECTING_MAX + self.unanswered_max:
@@ -96,7 +97,7 @@ class RequestsInFlight:
     def step(
         self, request: RequestCoordinator, now: Instant, handler: Callable[..., None], *args: Any
     ) -> None:
-        """Let a request handle one thing, and account for what became of it. HOT PATH."""
+        """Call one of the request's handlers, then update the table to match. HOT PATH."""
         request_id, was_answered = request.id, request.answered
         handler(*args, now)
         if not was_answered and (request.answered or request.done):
@@ -104,39 +105,41 @@ class RequestsInFlight:
         if request.done:
             self.coordinated.pop(request_id, None)
         elif request.id != request_id:
-            # It has begun a round of its own, with new answers to wait for.
+            # The request started a new round, whose replies carry a new ID.
             del self.coordinated[request_id]
             self.coordinated[request.id] = request
             heappush(self._deadlines, (request.due_ms, request.id))
 
     def take_back(self, now: Instant) -> list[Unfinished]:
-        """Called when the ring has changed. Returns all requests without an answer that are
-        coordinated here, to be started again.
+        """Remove and return the unanswered local requests, to restart them after a ring change.
 
-        Requests that were answered end here, and replicas that did not acknowledge them get hints.
+        Answered requests are finished, and hints are stored for replicas that have not acknowledged
+        them. Forwarded requests stay in the table.
         """
         unfinished: list[Unfinished] = []
         for request in list(self.coordinated.values()):
-            if request.answered:  # requests may leave a batch by this, and are met below
+            if request.answered:  # This may detach batched requests, which are handled below.
                 self.step(request, now, request.on_deadline)
-        elsewhere = {}
+        forwarded = {}
         for request in self.coordinated.values():
             if request.is_elsewhere:
-                elsewhere[request.id] = request
+                forwarded[request.id] = request
             elif not request.answered:
                 unfinished += request.unfinished()
-                request.done = True  # a batch that it left would tell it of answers still
-        self.coordinated, self.unanswered = elsewhere, len(elsewhere)
+                request.done = True  # Stop its former batch from relaying replies to it.
+        self.coordinated, self.unanswered = forwarded, len(forwarded)
         return unfinished
 
     def take_waiting(self) -> list[tuple[ClientPut, Origin]]:
-        """The puts that waited for somebody to be reached, to be started again."""
-        waiting = [one for one in self.coordinated.values() if isinstance(one, WaitingPut)]
-        for request in waiting:
+        """Remove and return the puts that are waiting for a new replica to become reachable."""
+        parked = [
+            request for request in self.coordinated.values() if isinstance(request, WaitingPut)
+        ]
+        for request in parked:
             request.done = True
             del self.coordinated[request.id]
             self.unanswered -= request.size
-        return [(request.put, request.origin) for request in waiting]
+        return [(request.put, request.origin) for request in parked]
 
     def _forget_oldest_answered(self) -> None:
         for request_id, request in self.coordinated.items():
@@ -145,7 +148,7 @@ class RequestsInFlight:
                 return
 
     def check_invariants(self) -> None:
-        """Assert that the table and the count of unanswered requests agree."""
-        waiting = [one for one in self.coordinated.values() if not one.answered]
-        assert self.unanswered == sum(one.size for one in waiting)
-        assert all(not one.done for one in self.coordinated.values())
+        """Assert that `unanswered` matches the table and that no finished request remains."""
+        waiting = [request for request in self.coordinated.values() if not request.answered]
+        assert self.unanswered == sum(request.size for request in waiting)
+        assert all(not request.done for request in self.coordinated.values())

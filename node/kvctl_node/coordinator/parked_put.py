@@ -1,8 +1,8 @@
-"""A put that came just before the new owners of its key could be reached.
+"""Puts that arrive just before a newly added replica becomes reachable.
 
-A cluster of one that grows needs the joiner for every put from the moment the map says so, and the
-link to the joiner is made only then. So the put waits, within its own deadline, and begins when
-somebody new has answered.
+When a single-node cluster grows, every put needs the joining node as soon as the new topology is
+active, but the connection to that node is only opened at that point. The put is therefore parked,
+up to its deadline, and restarted when a peer becomes reachable.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from kvctl_node.protocol.client_messages import ClientPut, Failed
 
 
 class WaitingPut(RequestCoordinator):
-    """Nothing of it is stored yet."""
+    """A put that is waiting for a joining replica to become reachable and has not been stored."""
 
     def __init__(
         self,
@@ -29,19 +29,19 @@ class WaitingPut(RequestCoordinator):
         now: Instant,
         refusal: Failed,
     ) -> None:
-        """`refusal`: what it is told if it has waited in vain."""
+        """Park `put`. `rejection` is the response to send if its deadline passes first."""
         super().__init__(here, origin, put.deadline_ms, now)
         self.put = put
         self._refusal = refusal
 
     def start(self, now: Instant) -> None:
-        """There is nothing to do but wait."""
+        """Do nothing until the put is restarted or its deadline passes."""
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
-        """Nobody was asked for anything."""
+        """Ignore the reply, because a parked put has sent no requests."""
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
-        """Nor can anything be lost."""
+        """Ignore the lost link, because a parked put awaits no replies."""
 
     def on_deadline(self, now: Instant) -> None:
         self.refuse(self._refusal)

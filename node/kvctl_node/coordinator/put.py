@@ -1,26 +1,29 @@
-"""One put, from the client's request to the last replica's acknowledgement.
+"""The put coordinator, from the client's request to the last replica's acknowledgment.
 
-    start ──┬─ usually ────────────────────────────▶ store locally, send to the rest
+    start ──┬─ usually ────────────────────────────▶ store locally, send to the other replicas
             │                                          │
-            └─ a retry, or an overwrite whose local    ▼
-               copy proves nothing ▶ READING ──▶ REPLICATING ── W acks ──▶ answer
+            └─ a retry, or an overwrite without an     ▼
+               authoritative record ▶ READING ──▶ REPLICATING ── W acks ──▶ respond
                                        │           ▲   │  │ too few: indeterminate
                       too few, for a retry:        │   ▼  ▼
-                      unavailable      (once) REPLACING  collects until all answered
+                      unavailable      (once) REPLACING  collect the remaining replies
 
-Until it is stored locally, a put that fails is definitely not stored (`unavailable`, or a refusal).
-From then on it may be (`indeterminate`; Dynamo §4.5, and Maelstrom's two kinds of errors).
-An owner that does not acknowledge is left a hint here.
+Before the put is stored locally, any failure is definite (`unavailable` or a rejection). After
+that, failures are `indeterminate` (Dynamo §4.5, and Maelstrom's two error categories). The
+coordinator stores a hint for each primary that does not acknowledge.
 
-An overwriting put supersedes what a read quorum holds now. To ask first would cost a round trip
-that almost always learns nothing. So the put supersedes what the coordinator's own copy holds, and
-goes out at once. A replica whose copy was another one reports it with its acknowledgement. The
-client is answered when W have stored the put and R have said what they held: R answers meet every
-write that W acknowledged, as long as R + W > N. In sloppy mode, if fewer than R can be reached, all
-of those have to say it. If something new was reported, the write first gets a second dot, once,
-which covers that, too (`causality.siblings` says why a new one). Until then a reader may see both
-versions as siblings. Retries ask the replicas first (`prior_read`). An overwrite that can have no
-second dot replicates again instead, until others have ended what it found (`older_versions`).
+An overwrite supersedes the versions that a read quorum currently holds. Reading first would cost a
+round trip that rarely finds anything new, so the coordinator supersedes its own versions and
+replicates immediately. A replica that held a different record reports it with its acknowledgment.
+The client gets a response once W replicas have stored the put and R have confirmed or reported what
+they held. If R + W > N, those R replicas have seen every acknowledged write. In sloppy mode, if
+fewer than R replicas are reachable, the coordinator waits for all reachable ones.
+
+If a replica reports an unknown version, the write first gets a replacement dot that also supersedes
+that version (`kvctl_node.causality.dvvset` explains why a new dot is needed). This happens at most
+once, and until then readers may see both versions as siblings. An overwrite that cannot get a
+replacement dot instead replicates again until later writes have superseded the older versions.
+Retries always read from the replicas first. See `read_before_write` for both cases.
 """
 
 from __future__ import annotations
@@ -67,14 +70,14 @@ from kvctl_node.protocol.trace_messages import NEXT_ROUND, ROUND_BITS
 from kvctl_node.replication.replica.local_replica import Minted
 from kvctl_node.replication.replica.overwrite_fixups import remember_unanswered, replace, retract
 
-# Plain integers: reading a member of an enum costs as much as a small call.
+# Use plain integers, because accessing an enum member costs as much as a small function call.
 _OVERWRITE: Final = int(PutKind.OVERWRITE)
 _RESTORE: Final = int(PutKind.RESTORE)
 _WITH_CONTEXT: Final = frozenset((int(PutKind.CONTEXT), _RESTORE))
 
 
 class PutCoordinator(RequestCoordinator):
-    """Coordinates one put or delete, at a node that fills a slot of its key."""
+    """Coordinator for a single put or delete, on a node that is in the key's replica plan."""
 
     def __init__(
         self,
@@ -90,18 +93,18 @@ class PutCoordinator(RequestCoordinator):
         self._partition = partition
         self._slots = slots
         self._w = request.w if request.w > 0 else here.quorum.w
-        """How many have to store it, unless it needs a majority in some data centers."""
+        """The write quorum. Not used if the level requires per-data-center majorities."""
         self._quorum = slots.quorum(self._w)
         self._sloppy = (request.mode or here.quorum.mode) == QuorumMode.SLOPPY
         self._given: CausalContext = EMPTY_CONTEXT
         self._prior: PriorRead | None = None
-        """While the copies are asked for first; nothing is stored yet."""
+        """The read that precedes the write, while it is in progress and nothing is stored."""
         self._reporting = False
-        """Whether the replicas report what they held before."""
+        """Whether replicas are asked to report the record that they held before the put."""
         self._reports: ReadRound | None = None
-        """What they reported; None while all held what was here."""
+        """The replicas' reports, or None while all of them match the local record."""
         self._older: frozenset[Dot] = frozenset()
-        """Versions in the copy that was sent, which have to go before the put succeeds."""
+        """Older versions in the replicated record that must be superseded before success."""
 
     def start(self, now: Instant) -> None:
         here, request = self.here, self._request
@@ -130,10 +133,14 @@ class PutCoordinator(RequestCoordinator):
             self._replicate_new(self._given, now)
 
     def _overwrite(self, now: Instant) -> None:
-        """Build on the local copy, if it counts and a read quorum can say what else there was."""
-        here, reads = self.here, self._slots.read_row
+        """Overwrite the local record, or read from the replicas first if that is not safe.
+
+        The local record must be authoritative, and a read quorum must be reachable to report any
+        other versions.
+        """
+        here, read_plan = self.here, self._slots.read_row
         minted = None
-        if not (reads.degraded and reads.quorum(here.quorum.r).is_missed):
+        if not (read_plan.degraded and read_plan.quorum(here.quorum.r).is_missed):
             minted = here.replica.overwrite(self._partition, self._request, now.wall_ms)
         if minted is None:
             self._read(now)
@@ -142,7 +149,7 @@ class PutCoordinator(RequestCoordinator):
             self._replicate(minted, now)
 
     def too_few_reachable(self) -> Failed:
-        """Why it cannot begin, if its quorum is missed from the start."""
+        """Return the failure for a put that cannot reach enough replicas to start."""
         return put_responses.too_few_reachable(self.origin.request_id, self._slots, self._w)
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
@@ -158,7 +165,7 @@ class PutCoordinator(RequestCoordinator):
         elif self._prior is not None and self._prior.add_reply(sender, message):
             self._consider_read(self._prior, now)
 
-    # ------------------------------------------------------------ reading first
+    # ------------------------------------------------------------ read before write
 
     def _read(self, now: Instant) -> None:
         prior = PriorRead(self.here, self._request, self._partition, self._slots.read_row)
@@ -167,8 +174,11 @@ class PutCoordinator(RequestCoordinator):
         self._consider_read(prior, now)
 
     def _consider_read(self, prior: PriorRead, now: Instant) -> None:
-        """Strict mode promises that an overwrite has seen a read quorum. A retry needs one in any
-        mode, as it could apply the request twice."""
+        """Continue to the write once enough replicas have responded, or fail if they cannot.
+
+        In strict mode, an overwrite is guaranteed to have seen a read quorum. A retry needs a read
+        quorum in either mode, or it could be applied twice.
+        """
         sloppy = self._sloppy and not self._request.attempt
         if prior.suffices(sloppy=sloppy):
             self._settle(prior, now)
@@ -179,10 +189,10 @@ class PutCoordinator(RequestCoordinator):
         self.refuse(put_responses.read_in_vain(self.origin.request_id, prior.quorum))
 
     def _settle(self, prior: PriorRead, now: Instant) -> None:
-        """Enough is known: find the request's dot before minting one.
+        """Replicate an earlier attempt's version if the read found one, or else create a new one.
 
-        A first attempt is looked up as well: it may have been delayed, and its retry been applied
-        and overwritten meanwhile; minting now would bring back a value that is long superseded.
+        A first attempt is looked up too. It may have been delayed while its retry was applied and
+        overwritten, in which case a new dot would resurrect a superseded value.
         """
         earlier = prior.adopt_earlier(self._given, now, was_under_way=self.origin.stored)
         if earlier is not None:
@@ -199,14 +209,14 @@ class PutCoordinator(RequestCoordinator):
 
     def _replicate_after(self, prior: PriorRead, now: Instant) -> None:
         if self.is_over(now):
-            # A node that was stalled in the middle must not act on what it began long ago.
+            # A node that stalled during the read must not apply a request that has expired.
             self._fail_reading(prior)
         elif self._request.kind == _OVERWRITE:
             self._replicate_new(prior.superseded(), now)
         else:
             self._replicate_new(self._given, now)
 
-    # ------------------------------------------------------------ replicating
+    # ------------------------------------------------------------ replication
 
     def _replicate_new(self, seen: CausalContext | None, now: Instant) -> None:
         try:
@@ -217,9 +227,9 @@ class PutCoordinator(RequestCoordinator):
         self._replicate(minted, now)
 
     def _restore(self, now: Instant) -> None:
-        """Store what a backup had, in the place of what its sender has seen here.
+        """Store versions from a backup, superseding those that the client's context covers.
 
-        A retry merges the very same once more, so it need not be looked up.
+        A retry merges an identical object, so no idempotency lookup is needed.
         """
         here, request = self.here, self._request
         try:
@@ -234,27 +244,28 @@ class PutCoordinator(RequestCoordinator):
             self.fail_with(error, FailureKind.INVALID)
             return
         record = here.replica.adopt(self._partition, request.key, restored, NO_REQUESTS)
-        versions, named = decode_object(record.content).versions_left, restored.siblings[-1].dot
-        self._replicate(Minted(record, named, versions, restored.context), now)
+        versions, dot = decode_object(record.content).versions_left, restored.siblings[-1].dot
+        self._replicate(Minted(record, dot, versions, restored.context), now)
 
     def go_on(self, minted: Minted, quorum: Quorum, *, answered: bool) -> None:
-        """Instead of `start`: it was stored here and sent to the others already.
+        """Take over a put from a batch, in place of `start`.
 
-        Those in `quorum` have stored it, and had held what was here.
+        The put is already stored locally and sent to the replicas. Those acknowledged in `quorum`
+        have stored it, and their previous record matched the local one.
         """
         self._minted, self.answered = minted, answered
         self._reporting = self._request.kind == _OVERWRITE
         self._quorum.add_all(quorum)
 
     def _replicate(self, minted: Minted, now: Instant) -> None:
-        """The local copy is stored (durable with this turn): send it to all who fill a slot."""
-        here, slots = self.here, self._slots
+        """Send the locally stored version, which is durable after this turn, to the replicas."""
+        here, plan = self.here, self._slots
         self._minted, self._prior = minted, None
         if here.observer.active:
             here.observer.on_stored(self.id)
         record = minted.record
         if not self._quorum.add_ack(here.name):
-            # Others own the key since it was stored here.
+            # The key has moved to other replicas since it was stored here.
             here.handoff.on_unhinted(self._partition, self._request.key)
         message = ReplicaPut(
             self.id,
@@ -267,13 +278,13 @@ class PutCoordinator(RequestCoordinator):
             self._reporting,
             fingerprint_of(minted.base.recent),
         )
-        spread(here, slots, message, self._request.attempt)
-        if slots.degraded:
-            keep_hints_for_away(here, slots, self._partition, self._request.key, now)
+        spread(here, plan, message, self._request.attempt)
+        if plan.degraded:
+            keep_hints_for_away(here, plan, self._partition, self._request.key, now)
         self._consider_acks(now)
 
     def _on_report(self, sender: str, message: ReplicaPutReport, now: Instant) -> None:
-        """A replica has stored it, and had held something else than this node."""
+        """Handle an acknowledgment from a replica whose previous record differed from ours."""
         if self._prior is not None or not self._quorum.is_waiting_for(sender):
             return
         if self._reporting and not self.answered:
@@ -283,10 +294,10 @@ class PutCoordinator(RequestCoordinator):
         self._consider_acks(now)
 
     def _begin_reports(self) -> ReadRound:
-        """From now on count acknowledgements and authoritative answers apart."""
+        """Return the report resolver, which counts authoritative replies separately from acks."""
         if self._reports is None:
-            here, reads = self.here, self._slots.read_row
-            quorum = reads.quorum(here.quorum.r).add_all(self._quorum)
+            here, read_plan = self.here, self._slots.read_row
+            quorum = read_plan.quorum(here.quorum.r).add_all(self._quorum)
             recent_max = here.limits.recent_requests_max
             self._reports = ReadRound(quorum, None, recent_max=recent_max)
         return self._reports
@@ -295,7 +306,7 @@ class PutCoordinator(RequestCoordinator):
         quorum = self._quorum
         if not self.answered:
             if quorum.is_reached and self._older:
-                if len(quorum.acked) > 1 or quorum.complete:  # a round trip has passed
+                if len(quorum.acked) > 1 or quorum.complete:  # A round trip has passed.
                     self._wait_for_successor(now)
             elif quorum.is_reached:
                 if self._reporting and self.here.quorum.r > self._w:
@@ -307,7 +318,7 @@ class PutCoordinator(RequestCoordinator):
             elif quorum.is_missed:
                 self._fail_replicating()
             else:
-                return  # the usual case: the first of several
+                return  # Usually, more acknowledgments are still to come.
         self.done = self._quorum.complete
         if (
             self.done
@@ -318,13 +329,13 @@ class PutCoordinator(RequestCoordinator):
             and self._minted.may_shrink
             and len(self._quorum.acked) == len(self._slots.by_node)
         ):
-            # All primaries have stored it, and had held what was here.
+            # All primaries have stored the put, and all previously matched the local record.
             self.here.replica.shared.note(self._request.key, self._minted.record)
 
-    # ------------------------------------------------------------ replacing
+    # ------------------------------------------------------------ replacement dots
 
     def _consider_reports(self, reports: ReadRound, now: Instant) -> None:
-        """W replicas have stored the overwrite: is it known what it should have superseded?"""
+        """Finish an overwrite that has W acks, or replace its dot if the reports require that."""
         if reports.suffices(sloppy=self._sloppy):
             if reports.goes_beyond(decode_object(self._minted.record.content)):
                 self._replace(reports, now)
@@ -334,19 +345,19 @@ class PutCoordinator(RequestCoordinator):
             self.answer(put_responses.too_few_witnesses(self.origin.request_id, reports.quorum))
 
     def _replace(self, reports: ReadRound, now: Instant) -> None:
-        """Give the write a second dot, which covers what was reported, and replicate that."""
+        """Give the write a replacement dot that supersedes the reported versions, and replicate."""
         here, request, dot, known = self.here, self._request, self._minted.dot, reports.known
         if self.is_over(now) or not here.storage.accepts_writes():
             self._fail_replicating()
             return
-        place = (here.replica, self._partition, request.key)
+        target = (here.replica, self._partition, request.key)
         applied = reports.recent.find_besides(request.client, request.sequence, dot)
         if applied is None:
-            minted = replace(*place, dot, known, self._minted.answer, now)
+            minted = replace(*target, dot, known, self._minted.answer, now)
         else:
-            # An earlier attempt had been applied after all, and something came after it.
-            base, given = self._minted.base, self._given
-            minted = retract(*place, dot, known, base, applied=applied, given=given)
+            # An earlier attempt was applied after all, and has since been overwritten.
+            base, client_context = self._minted.base, self._given
+            minted = retract(*target, dot, known, base, applied=applied, given=client_context)
         if minted is not None:
             self._replicate_again(minted, now)
         elif applied is not None:
@@ -356,24 +367,24 @@ class PutCoordinator(RequestCoordinator):
             here.replica.adopt(self._partition, request.key, known, reports.recent)
             self._wait_for_successor(now)
         else:
-            self.answer(self._success())  # superseded already, and all else came later
+            self.answer(self._success())  # Already superseded, and the other versions are newer.
 
     def _wait_for_successor(self, now: Instant) -> None:
-        """Send the copy as it is by now. If the older versions are gone, this round is the last."""
+        """Replicate the current record again, for the last time if no older version remains."""
         here, sent = self.here, self._minted
-        has_no_round = self.id & ROUND_BITS == ROUND_BITS
-        if has_no_round or self.is_over(now) or not here.storage.accepts_writes():
+        is_out_of_rounds = self.id & ROUND_BITS == ROUND_BITS
+        if is_out_of_rounds or self.is_over(now) or not here.storage.accepts_writes():
             self._fail_replicating()
             return
-        place = (self._partition, self._request.key)
-        record = here.replica.apply(*place, sent.record.content, sent.record.recent)
+        target = (self._partition, self._request.key)
+        record = here.replica.apply(*target, sent.record.content, sent.record.recent)
         stored = decode_object(record.content)
         self._older = still_alive(self._older, stored)
-        copy = Minted(record, sent.dot, stored.versions_left, sent.answer)
-        self._replicate_again(copy, now)
+        current = Minted(record, sent.dot, stored.versions_left, sent.answer)
+        self._replicate_again(current, now)
 
     def _replicate_again(self, minted: Minted, now: Instant) -> None:
-        """Another round, under an id of its own: late answers to the one before are moot."""
+        """Start another replication round under a new ID, so that late replies are ignored."""
         lost = self._quorum.lost
         self._reporting, self._reports = False, None
         self._quorum = self._slots.quorum(self._w)
@@ -382,19 +393,19 @@ class PutCoordinator(RequestCoordinator):
         for node in lost:
             self.on_link_lost(node, now)
 
-    # ------------------------------------------------------------ answering
+    # ------------------------------------------------------------ responses
 
     def answer(self, reply: ClientReply) -> None:
         super().answer(reply)
         if type(reply) is PutDone:
             self._tell_written(is_sure=True)
             return
-        is_unsure = put_responses.is_unsure(reply)
-        if is_unsure or self.origin.stored:
+        indeterminate = put_responses.is_unsure(reply)
+        if indeterminate or self.origin.stored:
             request = self._request
-            place = (self.here.replica, self._partition, request.key)
-            remember_unanswered(*place, (request.client, request.sequence))
-        if is_unsure and self._prior is None:
+            target = (self.here.replica, self._partition, request.key)
+            remember_unanswered(*target, (request.client, request.sequence))
+        if indeterminate and self._prior is None:
             self._tell_written(is_sure=False)
 
     def _tell_written(self, *, is_sure: bool) -> None:
@@ -418,7 +429,8 @@ class PutCoordinator(RequestCoordinator):
         reads = reports if self._reporting else None
         self.answer(put_responses.too_few_stored_or_told(request_id, stored, self._w, reads))
 
-    # ------------------------------------------------------------ losing somebody
+    # ------------------------------------------------------------ unreachable replicas and
+    # deadlines
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
         prior = self._prior
@@ -427,25 +439,27 @@ class PutCoordinator(RequestCoordinator):
                 prior.quorum.add_failure(peer)
                 self._consider_read(prior, now)
         elif self._quorum.is_waiting_for(peer):
-            # The peer will not acknowledge, and is not authoritative either: a hint is kept for it.
+            # The peer will neither acknowledge nor report its versions, so store a hint for it.
             if self._reporting and not self.answered:
                 self._begin_reports().quorum.add_failure(peer)
             self._quorum.add_failure(peer)
-            slot, key = self._slots.by_node[peer], self._request.key
-            self.here.handoff.keep([slot], self._partition, key, now, counted=False)
+            primary, key = self._slots.by_node[peer], self._request.key
+            self.here.handoff.keep([primary], self._partition, key, now, counted=False)
             self._consider_acks(now)
 
     def unfinished(self) -> list[Unfinished]:
-        again = self._request if self._prior is not None else as_retry(self._request)
-        return [(again, self.origin)]
+        request = self._request if self._prior is not None else as_retry(self._request)
+        return [(request, self.origin)]
 
     def on_deadline(self, now: Instant) -> None:
         if self._prior is not None:
             self._fail_reading(self._prior)
             return
-        slots = self._slots.by_node.items()
-        silent = tuple([slot for node, slot in slots if self._quorum.is_waiting_for(node)])
-        keep_hints_here(self.here, silent, self._partition, self._request.key, now)
+        targets = self._slots.by_node.items()
+        unresponsive = tuple(
+            [primary for node, primary in targets if self._quorum.is_waiting_for(node)]
+        )
+        keep_hints_here(self.here, unresponsive, self._partition, self._request.key, now)
         if not self.answered:
             self._fail_replicating()
         self.done = True

@@ -1,4 +1,4 @@
-"""Puts that came together and are stored by the same replicas (`request_batch`)."""
+"""Batching of puts that arrive together and go to the same replicas (see `batch`)."""
 
 from __future__ import annotations
 
@@ -34,20 +34,20 @@ from kvctl_node.replication.replica.local_replica import Minted
 from kvctl_node.ring.partitioner import PlacedKeys
 
 OVERHEAD_BYTES: Final = 64
-"""Of a put in a message, besides key, object and requests."""
+"""Message overhead per put, excluding the key, object and idempotency log."""
 
 _OVERWRITE, _BLIND = int(PutKind.OVERWRITE), int(PutKind.BLIND)
 
 
 class PutBatch(RequestBatch[ClientPut, Minted]):
-    """Coordinates first attempts of puts: all of them overwrite, or none does."""
+    """Coordinator for a batch of first-attempt puts, either all overwrites or all blind."""
 
     op = "put"
     agreement = ReplicaPutAck
 
     @property
     def overwrites(self) -> bool:
-        """Whether its puts overwrite."""
+        """Whether the puts in this batch are overwrites."""
         return self._requests[0].kind == _OVERWRITE
 
     def _again(self, request: ClientPut) -> ClientPut:
@@ -55,7 +55,7 @@ class PutBatch(RequestBatch[ClientPut, Minted]):
 
     def start(self, now: Instant) -> None:
         quorum = self._defaults
-        # Overwriting needs R witnesses of what was there, and an acknowledgement is one.
+        # An overwrite needs R replicas to confirm their previous record, which an ack does.
         self._begin(max(quorum.w, quorum.r) if self.overwrites else quorum.w)
         puts = []
         for request, minted in zip(self._requests, self._done_here, strict=True):
@@ -71,62 +71,68 @@ class PutBatch(RequestBatch[ClientPut, Minted]):
         self._consider()
 
     def _leave_hints(self) -> None:
-        """For the owners in a dark data center."""
-        here, there = self.here, self.slots.by_node
+        """Store hints for the replicas in unreachable remote data centers."""
+        here, available = self.here, self.slots.by_node
         owners = here.ring.map.owners
         for request, partition in zip(self._requests, self._partitions, strict=True):
-            missing = tuple([one for one in owners[partition] if one not in there])
+            missing = tuple([node for node in owners[partition] if node not in available])
             keep_hints_here(here, missing, partition, request.key, self.began)
 
     def _answer_all(self, acked: tuple[str, ...]) -> None:
-        """Those that were minted together, as new keys are, have one context and share a reply."""
-        apart, name, degraded = self._apart, self.here.name, self.slots.degraded
+        """Respond to the puts. Consecutive puts with the same context share one reply.
+
+        New keys that were stored together have the same context.
+        """
+        detached, name, degraded = self._apart, self.here.name, self.slots.degraded
         replies: list[ReplyMessage] = []
         context: CausalContext | None = None
-        sharing: list[int] = []
-        """The ids that the last reply is for, once they are several."""
-        for at, (request, minted) in enumerate(zip(self._requests, self._done_here, strict=True)):
-            if at in apart:
+        shared_ids: list[int] = []
+        """The request IDs that share the last reply, or empty if it has only one."""
+        for index, (request, minted) in enumerate(
+            zip(self._requests, self._done_here, strict=True)
+        ):
+            if index in detached:
                 continue
             if minted.answer is not context:
-                context, sharing = minted.answer, []
+                context, shared_ids = minted.answer, []
                 encoded = encode_context(context)
                 done = PutDone(request.id, encoded, minted.versions, name, acked, {}, degraded)
                 replies.append(done)
                 continue
-            if not sharing:
-                sharing = [done.id]
-                replies[-1] = PutsDone(sharing, done)
-            sharing.append(request.id)
+            if not shared_ids:
+                shared_ids = [done.id]
+                replies[-1] = PutsDone(shared_ids, done)
+            shared_ids.append(request.id)
         self.here.outbox.reply_all(self.origin.client, replies)
         self._tell_some(acked)
 
     def _tell_some(self, acked: tuple[str, ...]) -> None:
-        """Of the first few writes, unless there were many just now."""
+        """Record events for the batch's writes up to the sampling limit, and count the rest."""
         outbox, began_s = self.here.outbox, self.began.monotonic_s
-        for at, (request, minted) in enumerate(zip(self._requests, self._done_here, strict=True)):
-            if at in self._apart:
+        for position, (request, minted) in enumerate(
+            zip(self._requests, self._done_here, strict=True)
+        ):
+            if position in self._apart:
                 continue
             if not outbox.may_tell(began_s):
-                answered_apart = sum(index > at for index in self._apart)
-                outbox.skipped_writes += len(self._requests) - at - answered_apart
+                detached_count = sum(index > position for index in self._apart)
+                outbox.skipped_writes += len(self._requests) - position - detached_count
                 break
             tell_written(outbox, request, minted, acked, self.slots)
 
     def _consider(self) -> None:
         super()._consider()
-        acked, slots = self._quorum.acked, self.slots
-        is_everywhere = len(acked) == len(slots.by_node) and not slots.degraded
-        if self.overwrites and is_everywhere and not slots.other_row:
-            note, apart = self.here.replica.shared.note, self._apart
-            for at, minted in enumerate(self._done_here):
-                if minted.may_shrink and at not in apart:
-                    note(self._requests[at].key, minted.record)
+        acked, plan = self._quorum.acked, self.slots
+        is_fully_replicated = len(acked) == len(plan.by_node) and not plan.degraded
+        if self.overwrites and is_fully_replicated and not plan.other_row:
+            note, detached = self.here.replica.shared.note, self._apart
+            for index, minted in enumerate(self._done_here):
+                if minted.may_shrink and index not in detached:
+                    note(self._requests[index].key, minted.record)
 
     @property
     def _matters(self) -> bool:
-        """A hint is kept for whoever did not acknowledge, whether the client has its answer or
-        not."""
+        """Whether any replica has yet to acknowledge, and so may need a hint."""
         return not self._quorum.complete
 
     def _alone(self, at: int) -> PutCoordinator:
@@ -134,15 +140,15 @@ class PutBatch(RequestBatch[ClientPut, Minted]):
         w = self._kept(request.w, self._defaults.w)
         request = msgspec.structs.replace(request, w=w, mode=self._default_mode)
         origin = Origin(self.origin.client, request.id)
-        one = PutCoordinator(
+        coordinator = PutCoordinator(
             self.here, request, self._partitions[at], self.slots, origin, self.began
         )
-        one.go_on(self._done_here[at], self._quorum, answered=self.answered)
-        return one
+        coordinator.go_on(self._done_here[at], self._quorum, answered=self.answered)
+        return coordinator
 
 
 class PutBatching(NamedTuple):
-    """Makes batches of the puts of a frame."""
+    """A factory that stores the puts of a frame locally and groups them into batches."""
 
     here: CoordinatingNode
     slots: SlotChooser
@@ -152,62 +158,62 @@ class PutBatching(NamedTuple):
     def batches_of(
         self, client: bytes, requests: Sequence[ClientPut], now: Instant
     ) -> tuple[list[PutBatch], list[ClientPut]]:
-        """Batches, stored here and to be started, and the puts that have to go alone and were not
-        stored. HOT PATH.
+        """Return the batches to start and the puts to coordinate individually. HOT PATH.
 
-        A put goes alone if anything about it is special: what it asks for, how long it may take, an
-        owner that is away, a retry, a context, or a copy here on which it cannot build. The caller
-        has made sure that copies are authoritative (`Replica.all_authoritative`).
+        Batched puts are already stored locally, and the others are not. A put is not batched if it
+        is a retry, has a context, non-default options or a short deadline, if a primary is
+        unreachable, or if the local record cannot be built on. The caller must ensure that local
+        records are authoritative (`Replica.all_authoritative`).
         """
-        here, reason_against = self.here, self.checks.refusal
+        here, validate = self.here, self.checks.refusal
         if not here.storage.accepts_writes():
             return [], list(requests)
         level = named_level(requests[0].w)
-        usual_w = (level,) if level else here.quorum.usual_w
-        least_ms = least_deadline_ms(here, now)
-        # Overwrites come first: to store the others may put a copy in doubt.
+        batchable_w = (level,) if level else here.quorum.usual_w
+        min_deadline_ms = least_deadline_ms(here, now)
+        # Store overwrites first, because a blind put may mark a record as unverified.
         by_kind: dict[int, list[ClientPut]] = {_OVERWRITE: [], _BLIND: []}
-        alone: list[ClientPut] = []
+        unbatched: list[ClientPut] = []
         for request in requests:
             if (
                 request.kind in by_kind
-                and request.deadline_ms >= least_ms
-                and request.w in usual_w
+                and request.deadline_ms >= min_deadline_ms
+                and request.w in batchable_w
                 and not (request.attempt or request.mode)
-                and reason_against(request, now) is None
+                and validate(request, now) is None
             ):
                 by_kind[request.kind].append(request)
             else:
-                alone.append(request)
+                unbatched.append(request)
         batches: list[PutBatch] = []
-        for of_kind in filter(None, by_kind.values()):
-            grouping: Grouping[ClientPut, Minted]
-            grouping = Grouping(here, self.slots, level=level, reads=False)
-            alone += self._store(of_kind, grouping, now)
-            batches += [PutBatch(here, self.table, client, *part, now) for part in grouping.parts()]
-        return batches, alone
+        for same_kind in filter(None, by_kind.values()):
+            grouper: Grouping[ClientPut, Minted]
+            grouper = Grouping(here, self.slots, level=level, reads=False)
+            unbatched += self._store(same_kind, grouper, now)
+            batches += [PutBatch(here, self.table, client, *part, now) for part in grouper.parts()]
+        return batches, unbatched
 
     def _store(
         self, requests: Sequence[ClientPut], grouping: Grouping[ClientPut, Minted], now: Instant
     ) -> list[ClientPut]:
-        """Store puts of one kind and gather them by their replicas; returns those that were not."""
+        """Store puts of one kind and add them to `grouper`. Return those that were not stored."""
         placed = self.here.ring.map.placed([request.key for request in requests])
-        gatherings = list(map(grouping.of, placed.partitions))
-        minted_new = self._store_new(requests, placed, gatherings, now)
-        left: list[ClientPut] = []
-        for at, (request, partition) in enumerate(zip(requests, placed.partitions, strict=True)):
-            gathering = gatherings[at]
-            if gathering is None:
-                left.append(request)
+        buckets = list(map(grouping.of, placed.partitions))
+        minted_new = self._store_new(requests, placed, buckets, now)
+        unstored: list[ClientPut] = []
+        for index, (request, partition) in enumerate(zip(requests, placed.partitions, strict=True)):
+            bucket = buckets[index]
+            if bucket is None:
+                unstored.append(request)
                 continue
-            minted = minted_new.get(at) or self._store_one(request, partition, now)
+            minted = minted_new.get(index) or self._store_one(request, partition, now)
             if minted is None:
-                left.append(request)
+                unstored.append(request)
                 continue
             record = minted.record
             size_bytes = len(request.key) + len(record.content) + len(record.recent)
-            gathering.members.append((request, partition, minted, size_bytes + OVERHEAD_BYTES))
-        return left
+            bucket.members.append((request, partition, minted, size_bytes + OVERHEAD_BYTES))
+        return unstored
 
     def _store_new(
         self,
@@ -216,15 +222,19 @@ class PutBatching(NamedTuple):
         gatherings: Sequence[Gathering[ClientPut, Minted] | None],
         now: Instant,
     ) -> dict[int, Minted]:
-        """Keys of which nothing is here are stored together. Returns them by their indices."""
+        """Bulk-insert the keys that have no local record, and return their versions by index."""
         replica = self.here.replica
-        held = may_be_held(replica, placed)
-        new = [at for at, one in enumerate(gatherings) if one is not None and at not in held]
-        minted = mint_new(replica, placed.at(new), [requests[at] for at in new], now.wall_ms)
+        existing = may_be_held(replica, placed)
+        new = [
+            index
+            for index, bucket in enumerate(gatherings)
+            if bucket is not None and index not in existing
+        ]
+        minted = mint_new(replica, placed.at(new), [requests[index] for index in new], now.wall_ms)
         return dict(zip(new, minted, strict=True))
 
     def _store_one(self, request: ClientPut, partition: int, now: Instant) -> Minted | None:
-        """Store it over or beside what is here; None if that is not to be done in a batch."""
+        """Store a put whose key may already exist. Return None if it cannot be batched."""
         replica = self.here.replica
         if request.kind == _OVERWRITE:
             return replica.overwrite(partition, request, now.wall_ms)

@@ -1,9 +1,9 @@
-"""What a put is answered, in each of its ends: one place for the words and the kind of failure.
+"""The response for each possible outcome of a put, with its failure kind and message.
 
-Before the put is stored locally, every failure is definite (`unavailable`, `overloaded`). After
-that, too few acknowledgements are `indeterminate`. A retry that cannot find out whether an earlier
-attempt was applied stored nothing itself, so it is `unavailable`; the client, which knows of the
-earlier attempt, calls the request `indeterminate`.
+Before the put is stored locally, every failure is definite (`unavailable` or `overloaded`). After
+that, a missed write quorum is `indeterminate`. A retry that cannot read enough replicas to look for
+an earlier attempt has stored nothing itself, so it is `unavailable`. The client knows about the
+earlier attempt and reports the request as `indeterminate`.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def put_done(
     acked: list[str],
     slots: Slots,
 ) -> PutDone:
-    """W replicas have it."""
+    """Return the success response for a put that has reached its write quorum."""
     return PutDone(
         request_id,
         encode_context(minted.answer),
@@ -47,18 +47,18 @@ def put_done(
 
 
 def _stand_ins(slots: Slots, acked: Sequence[str]) -> dict[str, str]:
-    """Stand-in that has acknowledged → the owner for whom."""
+    """Map each fallback that acknowledged the put to the primary that it replaces."""
     return {node: slots.stand_ins[node] for node in acked if node in slots.stand_ins}
 
 
 def _keepers(slots: Slots, coordinator: str) -> dict[str, str]:
-    """Owner that is away → who was to keep a hint for it."""
-    keepers = {owner: node for node, owner in slots.stand_ins.items()}
-    return keepers | dict.fromkeys(slots.missing, coordinator)
+    """Map each unreachable primary to the node chosen to store its hint."""
+    holders = {owner: node for node, owner in slots.stand_ins.items()}
+    return holders | dict.fromkeys(slots.missing, coordinator)
 
 
 def is_unsure(reply: ClientReply) -> bool:
-    """Whether the client is told that the write may or may not be read later."""
+    """Return whether `reply` reports that the write's outcome is unknown."""
     return type(reply) is Failed and reply.kind is FailureKind.INDETERMINATE
 
 
@@ -71,9 +71,9 @@ def tell_written(
     *,
     is_sure: bool = True,
 ) -> None:
-    """An event for the story of the key: which write it was, what it had seen, and who has it.
+    """Record a `key_written` event with the write's dot, context and acknowledging nodes.
 
-    `is_sure`: whether the client was told that it is stored.
+    `is_confirmed` is false if the client received an indeterminate response.
     """
     seen = minted.answer
     outbox.record(
@@ -93,30 +93,30 @@ def tell_written(
 
 
 def too_few_reachable(request_id: int, slots: Slots, w: int) -> Failed:
-    """Not even W replicas can be asked, in one of both rows if the partition is moving."""
-    reads = slots.read_row
-    if reads.quorum(w).is_missed:
+    """Return the failure for a put with fewer than W reachable nodes in either replica set."""
+    read_plan = slots.read_row
+    if read_plan.quorum(w).is_missed:
         return Failed(
             request_id,
             FailureKind.UNAVAILABLE,
-            f"write quorum not met: {who_is_there(reads)}, {what_is_needed(reads, 'W', w)}; "
-            "nothing was stored",
+            f"write quorum not met: {who_is_there(read_plan)}, "
+            f"{what_is_needed(read_plan, 'W', w)}; nothing was stored",
             WHO_IS_AWAY,
         )
-    short = next(one for one in slots.other_row if one.is_short)
-    there = f" in data center {short.center}" if short.center else ""
+    short = next(group for group in slots.other_row if group.is_short)
+    location = f" in data center {short.center}" if short.center else ""
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
         "write quorum not met: the key's range is moving, so the write needs a quorum of both the "
         f"old and the new replicas, and one set has only {len(short.nodes)} of {short.needed} "
-        f"required replicas reachable{there}; nothing was stored",
+        f"required replicas reachable{location}; nothing was stored",
         "run `kvctl node changes` to see the membership change in progress",
     )
 
 
 def takes_no_writes(request_id: int, node: str) -> Failed:
-    """The coordinator itself cannot store anything now."""
+    """Return the `overloaded` failure for a coordinator whose storage is not accepting writes."""
     return Failed(
         request_id,
         FailureKind.OVERLOADED,
@@ -126,7 +126,7 @@ def takes_no_writes(request_id: int, node: str) -> Failed:
 
 
 def read_in_vain(request_id: int, reads: Quorum) -> Failed:
-    """Fewer than R replicas answered the read that had to come first."""
+    """Return the failure for a read-before-write that got fewer than R responses."""
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
@@ -137,7 +137,7 @@ def read_in_vain(request_id: int, reads: Quorum) -> Failed:
 
 
 def earlier_attempt_hidden(request_id: int) -> Failed:
-    """The retry came so late that replicas may have forgotten the earlier attempt."""
+    """Return the failure for a retry whose idempotency record may have been evicted."""
     return Failed(
         request_id,
         FailureKind.INDETERMINATE,
@@ -148,22 +148,24 @@ def earlier_attempt_hidden(request_id: int) -> Failed:
 
 
 def too_few_acknowledged(request_id: int, stored: Quorum, w: int) -> Failed:
-    """The value is stored somewhere and will spread."""
-    said = f"{stored.filled} of W={w} required replicas acknowledged"
+    """Return the failure for a put that was stored but missed its write quorum."""
+    summary = f"{stored.filled} of W={w} required replicas acknowledged"
     if short := stored.short_centers():
-        said = ", ".join(
+        summary = ", ".join(
             f"{acked} of {size} replicas in data center {name} acknowledged"
             for name, (acked, size) in short.items()
         )
-        said += ", majority required"
+        summary += ", majority required"
     return _indeterminate(
-        request_id, f"write quorum not met: {said}; the write may still take effect"
+        request_id, f"write quorum not met: {summary}; the write may still take effect"
     )
 
 
 def too_few_witnesses(request_id: int, reads: Quorum) -> Failed:
-    """W replicas stored it. But a strict overwrite must supersede what a read quorum held, and too
-    few said what they held."""
+    """Return the failure for an overwrite with W acknowledgments but fewer than R reports.
+
+    In strict mode, an overwrite must supersede everything that a read quorum held.
+    """
     return _indeterminate(
         request_id,
         "the value was stored, but older versions may remain as siblings: only "
@@ -172,8 +174,11 @@ def too_few_witnesses(request_id: int, reads: Quorum) -> Failed:
 
 
 def not_replaced(request_id: int) -> Failed:
-    """W replicas stored it. But the versions that they reported are still there: there was no time
-    or no disk for the second round, or it could have none (`older_versions`)."""
+    """Return the failure for an overwrite that was stored but left older versions alive.
+
+    Either there was no time or disk space for a second round, or the write could not get a
+    replacement dot (see `read_before_write`).
+    """
     return _indeterminate(
         request_id,
         "the value was stored, but the existing versions could not be replaced and may remain as "
@@ -182,8 +187,10 @@ def not_replaced(request_id: int) -> Failed:
 
 
 def too_few_stored_or_told(request_id: int, stored: Quorum, w: int, reads: Quorum | None) -> Failed:
-    """Why a put that is stored here stays in doubt. `reads`: of an overwrite, who said what it
-    replaces."""
+    """Return the appropriate `indeterminate` failure for a put that is stored locally.
+
+    `reads` counts the version reports of an overwrite, and is None for other puts.
+    """
     if reads is None or not stored.is_reached:
         return too_few_acknowledged(request_id, stored, w)
     if reads.is_reached:
@@ -192,5 +199,5 @@ def too_few_stored_or_told(request_id: int, stored: Quorum, w: int, reads: Quoru
 
 
 def _indeterminate(request_id: int, message: str) -> Failed:
-    """Without a hint: whether the write can be repeated is known to the client, which words it."""
+    """Return an `indeterminate` failure. The client adds the hint on whether a retry is safe."""
     return Failed(request_id, FailureKind.INDETERMINATE, message)

@@ -1,13 +1,13 @@
-"""A quorum: how many nodes have to answer, in each of one or more groups.
+"""Quorum counting over one or more groups of nodes.
 
-    usually                  W of the N owners
-    in several data centers  a majority of the owners in each center that the request names
-    while a partition moves  W of its old owners, and W of its new ones
+    normally                 W of the N replicas
+    multiple data centers    a majority of the replicas in each data center that the level names
+    while a range moves      W of its old replicas, and W of its new replicas
 
-Each node is heard once, and counts in every group that it is in. A group has at most one node for
-each of the N slots of a key: the owner, or who stands in for it (`slots`). So if a slow owner
-answers beside its stand-in, it is a stranger. Like riak_kv's `put_core` and `get_core`, a quorum
-sends no messages.
+Each node's reply is counted once, in every group that contains the node. A group has at most one
+node per preference-list entry: the primary or its fallback (see `replica_plan`). A late reply from
+a primary that was replaced by a fallback is therefore ignored. Like riak_kv's `put_core` and
+`get_core`, a quorum only counts and sends no messages.
 """
 
 from __future__ import annotations
@@ -17,61 +17,60 @@ from typing import NamedTuple
 
 
 class Group(NamedTuple):
-    """Nodes of whom so many are needed."""
+    """A set of nodes, and the number of them that must acknowledge."""
 
     needed: int
     nodes: Collection[str]
-    """Those who can be asked."""
+    """The nodes that are available to contact."""
     size: int
-    """How many slots there are, filled or not."""
+    """The number of preference-list entries, including those without an available node."""
     center: str = ""
-    """The data center, if only nodes of one are in it."""
+    """The data center to which the group is restricted, or "" if it is unrestricted."""
 
     @property
     def is_short(self) -> bool:
-        """Whether too few can be asked."""
+        """Whether fewer nodes are available than needed."""
         return len(self.nodes) < self.needed
 
     def among(self, nodes: Collection[str]) -> int:
-        """How many of these nodes are in the group."""
+        """Return how many of `nodes` belong to this group."""
         return sum(node in self.nodes for node in nodes)
 
 
 class Quorum:
-    """Collects one answer of each node that was asked."""
+    """A tally of replies, at most one per node, against the thresholds of its groups."""
 
     def __init__(self, groups: Sequence[Group], nodes: Collection[str]) -> None:
-        """`nodes`: all who are asked. Nobody waits for those that are in no group."""
+        """Create a tally for all contacted `nodes`. Nodes outside every group do not count."""
         self.groups = groups
         self.nodes = nodes
         self.acked: list[str] = []
-        """Nodes that answered in favour, in order of arrival."""
+        """The nodes that acknowledged, in order of arrival."""
         self.lost: list[str] = []
-        """Nodes that refused, cannot be reached, or have nothing to say."""
+        """The nodes that rejected the request, are unreachable or are not authoritative."""
         self.is_reached = False
         self.is_missed = False
-        """Whether not even all outstanding answers together could reach it."""
+        """Whether the quorum is unattainable even if all outstanding nodes acknowledge."""
         self._lacking: list[int] = []
-        """How many answers each group still needs."""
+        """The number of acknowledgments that each group still needs."""
         for group in groups:
             self._lacking.append(group.needed)
             self.is_missed |= len(group.nodes) < group.needed
 
     def add_ack(self, node: str) -> bool:
-        """The node did what was asked. Returns False for a second answer, or one from a stranger,
-        which do not count. HOT PATH."""
+        """Count an acknowledgment. Return False for a duplicate or an unknown node. HOT PATH."""
         if node in self.acked or node in self.lost or node not in self.nodes:
             return False
         self.acked.append(node)
         if not self.is_reached:
-            for at, group in enumerate(self.groups):
+            for index, group in enumerate(self.groups):
                 if node in group.nodes:
-                    self._lacking[at] -= 1
+                    self._lacking[index] -= 1
             self.is_reached = max(self._lacking) <= 0
         return True
 
     def add_failure(self, node: str) -> None:
-        """The node refused, cannot be reached, or has nothing to say."""
+        """Record that `node` rejected the request, is unreachable or is not authoritative."""
         if self.is_waiting_for(node):
             self.lost.append(node)
             self.is_missed = any(
@@ -79,7 +78,7 @@ class Quorum:
             )
 
     def add_all(self, other: Quorum) -> Quorum:
-        """Count the answers that another quorum has got, too; returns this one."""
+        """Add the acknowledgments and failures of `other` to this quorum, and return `self`."""
         for node in other.acked:
             self.add_ack(node)
         for node in other.lost:
@@ -87,22 +86,24 @@ class Quorum:
         return self
 
     def is_waiting_for(self, node: str) -> bool:
-        """Whether the node's answer is still outstanding."""
+        """Return whether the reply from `node` is still outstanding."""
         return node in self.nodes and node not in self.acked and node not in self.lost
 
     @property
     def needed(self) -> int:
-        """How many answers are needed, as people are told."""
+        """The total number of acknowledgments required, for use in error messages."""
         return sum([group.needed for group in self.groups])
 
     @property
     def filled(self) -> int:
-        """How many slots are filled, in the group that has fewest."""
+        """The lowest number of acknowledgments in any group."""
         return min([group.among(self.acked) for group in self.groups])
 
     def short_centers(self) -> Mapping[str, tuple[int, int]]:
-        """The data centers that lack a quorum of their own: how many of how many owners there
-        answered. Empty if answers from anywhere count."""
+        """Map each data center that lacks its quorum to (acknowledgments, replicas).
+
+        The result is empty if the quorum has no per-data-center groups.
+        """
         return {
             group.center: (acked, group.size)
             for group in self.groups
@@ -111,10 +112,10 @@ class Quorum:
 
     @property
     def complete(self) -> bool:
-        """Whether every node has answered or failed."""
+        """Whether every node has acknowledged or failed."""
         return len(self.acked) + len(self.lost) == len(self.nodes)
 
     @property
     def is_pending(self) -> bool:
-        """Whether an answer that may count is still outstanding."""
+        """Whether a reply is still outstanding from a node that belongs to a group."""
         return any(self.is_waiting_for(node) for group in self.groups for node in group.nodes)

@@ -1,31 +1,33 @@
-"""Versions that an overwrite should have superseded, and cannot supersede any more.
+"""Reading the replicas before a put, and tracking older versions that an overwrite missed.
 
-A second dot ends what the replicas reported (`causality.siblings`). Two overwrites cannot have one:
+**Read before write.** An overwrite supersedes the existing versions. The coordinator normally takes
+them from its own record (`Replica.overwrite`), and replicas report any others with their
+acknowledgments. It must query the replicas first, with a `PriorRead`, in two cases:
 
-* one that was superseded between its rounds. Its second dot would be dead at once, and what that
-  ended could be a later write than its successor;
-* one whose coordinator gave no answer. Its retry cannot know for sure what was there before the
-  first attempt, and what was written since.
+* The put is a retry, so an earlier attempt may have been applied.
+* The local record is corrupt, unverified or otherwise not authoritative.
 
-Neither is acknowledged while an older version is alive. On a busy key a successor ends that within
-a round trip. So the coordinator sends its copy to the replicas again, a few times at most. The put
-succeeds once W of them have a copy without the older versions. Else it is `indeterminate`.
+Either way, a `ReadResolver` collects what the replicas held when the put arrived, until it has R
+authoritative responses. If too few replicas are reachable for that, a sloppy overwrite waits for
+all reachable replicas and supersedes their versions. Versions known only to other replicas remain
+as siblings, so nothing is lost.
 
-The stamps of the remembered requests tell which versions are younger. Those may stay as siblings:
-else puts of a busy key would fail in a sound cluster. Stamps decide only what a put waits for. So a
-wrong clock can leave a sibling, and loses nothing.
+**Older versions.** A replacement dot normally supersedes the versions that replicas report (see
+`kvctl_node.causality.dvvset`). Two kinds of overwrite cannot have one:
 
-What a put learns before it mints a version: from its own copy alone, or from a read quorum.
+* An overwrite that was superseded between its rounds. Its replacement dot would be superseded
+  immediately, and the versions that it removed could be newer than its successor.
+* An overwrite whose coordinator never responded. The retry cannot be sure which versions existed
+  before the first attempt and which were written since.
 
-An overwriting put supersedes the versions that are there. Usually the coordinator takes them from
-its own copy (`Replica.overwrite`), and the replicas report others with their acknowledgements. In
-two cases it must ask the replicas first, with a `PriorRead`. A retry has to find out whether an
-earlier attempt was applied. And a local copy that is damaged, doubted or missing proves nothing.
+Neither is acknowledged while an older version is still live. On a busy key, a later write
+supersedes that version within a round trip, so the coordinator replicates its record again, a
+limited number of times. The put succeeds once W replicas have a record without the older versions,
+and is `indeterminate` otherwise.
 
-Either way a `ReadRound` collects what the replicas held when the put came. It is over when R of
-them have given an answer that counts. Where so few are left that R cannot be reached, a sloppy
-overwrite supersedes what those know who can be asked, and waits for all of them.
-Versions that only others know stay as siblings, so nothing is lost.
+The timestamps in the idempotency log identify the versions that are newer than the put. Those may
+remain as siblings; otherwise, puts to a busy key would fail in a healthy cluster. Timestamps only
+determine what a put waits for, so a wrong clock can leave an extra sibling but cannot lose data.
 """
 
 from __future__ import annotations
@@ -47,56 +49,59 @@ from kvctl_node.replication.replica.overwrite_fixups import replace
 
 
 def found_before(found: ReadRound, began_ms: int) -> frozenset[Dot]:
-    """The versions that the replicas hold, but for those minted since `began_ms`."""
-    younger = {
+    """Return the dots of the replicas' versions, excluding those created since `began_ms`."""
+    newer = {
         Dot(actor, counter)
         for stamp_ms, _, _, actor, counter, *_ in found.recent.applied
         if stamp_ms >= began_ms
     }
-    return frozenset(one.dot for one in found.known.siblings) - younger
+    return frozenset(sibling.dot for sibling in found.known.siblings) - newer
 
 
 def left_by_earlier_attempt(
     found: ReadRound, stored: StoredObject, request: tuple[int, int]
 ) -> frozenset[Dot]:
-    """The older versions in the copy of a retry that has found its request applied.
+    """Return the older versions in `stored` that an earlier attempt failed to supersede.
 
-    There are none if its version has a second dot, or was minted by a retry. That has superseded
-    what a read quorum held.
+    There are none if the request's version has a replacement dot or was created by a retry, because
+    such a version has superseded everything that a read quorum held.
     """
-    if any(one.request == request and (one.replaces or one.attempt) for one in stored.siblings):
+    if any(
+        sibling.request == request and (sibling.replaces or sibling.attempt)
+        for sibling in stored.siblings
+    ):
         return frozenset()
-    first_ms = min(one[0] for one in found.recent.applied if one[1:3] == request)
+    first_ms = min(sibling[0] for sibling in found.recent.applied if sibling[1:3] == request)
     return still_alive(found_before(found, first_ms), stored)
 
 
 def still_alive(older: frozenset[Dot], stored: StoredObject) -> frozenset[Dot]:
-    """Those of them that are left in a copy which has seen the write.
+    """Return the dots in `older` that are still live in `stored`, which has seen the write.
 
-    If only one version is left, it is the write or a successor, whatever its stamp.
+    A lone remaining version must be the write or a successor, regardless of its timestamp.
     """
     if len(stored.siblings) == 1:
         return frozenset()
-    return older.intersection(one.dot for one in stored.siblings)
+    return older.intersection(sibling.dot for sibling in stored.siblings)
 
 
 _OVERWRITE: Final = int(PutKind.OVERWRITE)
 
 
 def as_retry(request: ClientPut) -> ClientPut:
-    """The same put as a retry: if it is stored already, it has to find that version."""
+    """Return `request` marked as a retry, so that it looks for an already stored version."""
     return request if request.attempt else msgspec.structs.replace(request, attempt=1)
 
 
 class PriorRead(ReadRound):
-    """Begins before the put: asks every reachable primary for its copy, unless it is as ours."""
+    """A conditional read of the reachable replicas that precedes a put."""
 
     def __init__(
         self, here: CoordinatingNode, request: ClientPut, partition: int, slots: Slots
     ) -> None:
-        local, counts = here.replica.witness(partition, request.key)
+        local, is_authoritative = here.replica.witness(partition, request.key)
         quorum = slots.quorum(here.quorum.r)
-        if counts:
+        if is_authoritative:
             quorum.add_ack(here.name)
         else:
             quorum.add_failure(here.name)
@@ -105,16 +110,16 @@ class PriorRead(ReadRound):
         self._request = request
         self._partition = partition
         self._others = slots.others
-        # A retry needs the request ids too, which a conditional read of equal copies would omit.
+        # A retry also needs the idempotency logs, which replicas omit when the digest matches.
         self._digest = b"" if local is None or request.attempt else local.digest
 
     def ask(self, message_id: int, deadline_ms: int) -> None:
-        """Send for the others' copies."""
+        """Request the key's record from the other replicas."""
         message = ReplicaGet(message_id, self._request.key, self._digest, deadline_ms)
         self._here.outbox.send_to_all(self._others, message)
 
     def add_reply(self, sender: str, message: Reply) -> bool:
-        """A replica's answer; False if it was not waited for. Raises `ProtocolError`."""
+        """Process a replica's reply. Return False if it is unexpected. Raises `ProtocolError`."""
         if isinstance(message, ReplicaSame):
             return self.quorum.add_ack(sender)
         if not isinstance(message, ReplicaGetReply) or not self.quorum.is_waiting_for(sender):
@@ -123,8 +128,7 @@ class PriorRead(ReadRound):
         return True
 
     def superseded(self) -> CausalContext | None:
-        """All that was found here and elsewhere; None when that is just what the local copy has
-        seen."""
+        """Return the union of all contexts found, or None if every replica matches this node."""
         if not self.differs:
             return None
         known = self.known.context
@@ -134,10 +138,11 @@ class PriorRead(ReadRound):
     def adopt_earlier(
         self, given: CausalContext, now: Instant, *, was_under_way: bool
     ) -> Minted | None:
-        """The version that an earlier attempt of this request stored; None if there is none.
+        """Return the version stored by an earlier attempt of this request, or None if none exists.
 
-        The copy has all that came of it since. `given`: the context that came with the request.
-        `was_under_way`: this node had stored it, and was still learning what else it supersedes.
+        The local record is first merged with everything that the replicas returned.
+        `client_context` is the request's causal context. `was_in_flight` is true if this node had
+        stored the put and was still waiting for the replicas' reports.
         """
         request = self._request
         dot = self.recent.find(request.client, request.sequence)
@@ -146,23 +151,22 @@ class PriorRead(ReadRound):
         replica = self._here.replica
         record = replica.adopt(self._partition, request.key, self.known, self.recent)
         stored = decode_object(record.content)
-        if request.kind == _OVERWRITE and [one.dot for one in stored.siblings] == [dot]:
-            answer = stored.context  # its value is all there is; else others came after it
+        if request.kind == _OVERWRITE and [sibling.dot for sibling in stored.siblings] == [dot]:
+            reply_context = stored.context  # The write is the only version, so no later one exists.
         else:
-            answer = given.with_dot(dot.actor, dot.counter, 0)
-        adopted = Minted(record, dot, stored.versions_left, answer)
+            reply_context = given.with_dot(dot.actor, dot.counter, 0)
+        adopted = Minted(record, dot, stored.versions_left, reply_context)
         if not (was_under_way and request.kind == _OVERWRITE and len(stored.siblings) > 1):
             return adopted
-        if any(one.dot == dot and one.replaces for one in stored.siblings):
-            return adopted  # it had learnt that already
+        if any(sibling.dot == dot and sibling.replaces for sibling in stored.siblings):
+            return adopted  # The write already has a replacement dot.
         if replica.identity.actor_of(record.my_actor) != dot.actor:
-            return adopted  # another node's dot: only that node may give it a second one
+            return adopted  # Only the node that created a dot may replace it.
         partition, key = self._partition, request.key
-        return replace(replica, partition, key, dot, self.known, answer, now) or adopted
+        return replace(replica, partition, key, dot, self.known, reply_context, now) or adopted
 
     def decides(self) -> bool:
-        """Whether it is certain that no earlier attempt was applied, since no replica remembers
-        one, and this one can be remembered."""
+        """Return whether no earlier attempt can have been applied and the log has room."""
         request, recent, here = self._request, self.recent, self._here
         skew_ms, entries_max = here.timing.clock_skew_ms, here.limits.recent_requests_max
         return recent.has_room(entries_max=entries_max) and recent.decides(

@@ -1,11 +1,11 @@
-"""What the replicas of a key say that they hold, merged as they answer.
+"""Incremental merging of the records that a key's replicas return.
 
-A get and a put both learn it. Most often all hold what this node does, and then nothing of this is
-needed. The first other answer begins a `ReadRound`: a get answers with its merge, and mends whoever
-holds less; an overwrite has to supersede what is in it.
+Both gets and puts use a `ReadResolver`. Usually all replicas match the coordinator, so the resolver
+is created only at the first mismatch. A get responds with the merged object and runs read repair on
+stale replicas, while an overwrite must supersede the merged versions.
 
-Answers that prove nothing do not count toward R: of a damaged copy, of a copy in doubt, and of a
-stand-in that has none. What there is in them is merged all the same.
+A response does not count toward R if it comes from a replica with a corrupt or unverified record,
+or from a fallback without the key. Any versions that it contains are still merged.
 """
 
 from __future__ import annotations
@@ -23,33 +23,33 @@ from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.ports import Record
 from kvctl_node.protocol.peer_messages import ReplicaState
 
-# Plain integers: reading a member of an enum costs as much as a small call.
+# Use plain integers, because accessing an enum member costs as much as a small function call.
 _DIFFERENT, _ABSENT = int(ReplicaState.DIFFERENT), int(ReplicaState.ABSENT)
 _WITH_CONTENT = (_DIFFERENT, int(ReplicaState.UNPROVEN))
 _PROVING = (_DIFFERENT, _ABSENT)
 
 
 class ReadRound:
-    """The answers of a key's replicas."""
+    """The merge of the replicas' responses for one key, and the record that each replica holds."""
 
     def __init__(self, quorum: Quorum, local: Record | None, *, recent_max: int) -> None:
-        """`quorum` counts the answers. Those that it has already hold what `local` is."""
+        """Start from `local`, which every node already acknowledged in `quorum` must hold."""
         self.quorum = quorum
         content = b"" if local is None else local.content
         self.held: dict[str, bytes] = dict.fromkeys(quorum.acked, content)
-        """Node → the content it holds, b"" for none."""
+        """The encoded object that each node holds, or b"" if it has none."""
         self.unsure: list[str] = []
-        """Nodes that could not say."""
+        """The nodes that could neither return a record nor confirm its absence."""
         self.known: StoredObject = EMPTY_OBJECT if local is None else decode_object(content)
-        """The merge of all copies."""
+        """The merge of all objects received so far."""
         self.recent: RecentRequests = NO_REQUESTS if local is None else decode_recent(local.recent)
-        """The requests that any copy remembers."""
+        """The union of the replicas' idempotency logs."""
         self.differs = False
-        """Whether any replica held something else than this node, or could not say."""
+        """Whether any response differed from the local record or was not authoritative."""
         self._recent_max = recent_max
 
     def add(self, node: str, state: int, content: bytes, recent: bytes) -> None:
-        """A node holds something else, or cannot say. Raises `ProtocolError`."""
+        """Merge a differing or non-authoritative response. Raises `ProtocolError` if malformed."""
         self.differs = True
         if state in _WITH_CONTENT:
             self.recent = self.recent.union(decode_recent(recent), entries_max=self._recent_max)
@@ -65,13 +65,13 @@ class ReadRound:
 
     @property
     def content(self) -> bytes:
-        """The merge, encoded; b"" if nobody has a copy."""
+        """The encoded merged object, or b"" if no replica has the key."""
         return encode_object(self.known) if self.known.siblings else b""
 
     def suffices(self, *, sloppy: bool) -> bool:
-        """Whether enough have answered: a quorum, or with `sloppy` everybody who can."""
+        """Return whether a quorum has responded or, if `sloppy`, every reachable node has."""
         return self.quorum.is_reached or (sloppy and not self.quorum.is_pending)
 
     def goes_beyond(self, stored: StoredObject) -> bool:
-        """Whether some version is known that `stored` neither holds nor supersedes."""
-        return any(not supersedes(stored.context, one) for one in self.known.siblings)
+        """Return whether a replica has a version that `stored` neither holds nor supersedes."""
+        return any(not supersedes(stored.context, sibling) for sibling in self.known.siblings)

@@ -1,8 +1,8 @@
-"""The last operations that a node has coordinated: what the dashboard shows as they happen.
+"""A sample of the operations that a node recently coordinated, for the dashboard's live view.
 
-The list is a sample of bounded size. It has all operations of a short burst, but only a few per
-second under constant load. Operations that failed or were degraded have a budget of their own, so
-that the many good ones do not crowd them out. Operations on ranges of keys are not in it.
+The sample has a bounded size. It includes every operation in a short burst, but only a few per
+second under sustained load. Failed and degraded operations have a separate budget, so that
+successful ones do not crowd them out. Scans and key listings are not included.
 """
 
 from __future__ import annotations
@@ -18,26 +18,26 @@ from kvctl_node.protocol.admin_messages import OperationRow, OperationsAnswer
 from kvctl_node.protocol.client_messages import ClientReply, Failed, GetDone, PutDone
 
 KEPT_MAX = 64
-"""Rows kept for the next question."""
+"""Maximum number of rows buffered for the next poll."""
 BURST_MAX = 32
-"""Operations that are kept in a row before the rate counts; as many again that went wrong."""
+"""The burst size of each budget: one for normal operations, one for failed or degraded ones."""
 SAMPLES_PER_S = 8
 KEY_BYTES_MAX = 128
-"""Longer keys are cut."""
+"""Keys longer than this are truncated."""
 
 
 class Budget:
-    """How many operations may still be kept: a bucket that fills with time, up to a burst."""
+    """A token bucket that limits how many operations are sampled."""
 
     def __init__(self) -> None:
         self.left = float(BURST_MAX)
 
     def refill(self, elapsed_s: float) -> None:
-        """Add what the bucket gains in this time."""
+        """Add the tokens earned in `elapsed_s` seconds, up to the burst size."""
         self.left = min(float(BURST_MAX), self.left + elapsed_s * SAMPLES_PER_S)
 
     def take(self) -> bool:
-        """Use up one, if there is one."""
+        """Consume a token and return True, or return False if none is available."""
         if self.left < 1.0:
             return False
         self.left -= 1.0
@@ -45,19 +45,19 @@ class Budget:
 
 
 class Subject(NamedTuple):
-    """What a request is about, for people who watch."""
+    """The operation, key and replicas of a request, as shown in traces and the dashboard."""
 
     op: str
     """`put`, `get` or `del`."""
     key: bytes
-    """Empty for several that share their way."""
+    """The key, or empty for a batch."""
     partition: int
     slots: Slots
-    """Who was asked."""
+    """The nodes that the request was sent to."""
 
 
 class _Answered(NamedTuple):
-    """An operation answered in this turn, which has not been given its time yet."""
+    """An operation answered in the current turn, whose duration is not known until the commit."""
 
     subject: Subject
     began_s: float
@@ -65,36 +65,38 @@ class _Answered(NamedTuple):
 
 
 class OperationList:
-    """A sample of the operations of one node, for as long as somebody looks at it."""
+    """A sample of one node's operations, collected only while a client is polling for it."""
 
     def __init__(self) -> None:
         self._usual, self._unusual = Budget(), Budget()
         self._refilled_s = 0.0
         self._last = 0
-        """The number of the newest row; counts on while the node lives, so that a watcher can say
-        what it knows."""
+        """The number of the newest row, which clients use as a cursor. Reset only by a restart."""
         self._answered = 0
-        """Operations answered while watched, kept or not."""
+        """The number of operations answered during sampling, including those not sampled."""
         self._rows: deque[OperationRow] = deque(maxlen=KEPT_MAX)
         self._this_turn: list[_Answered] = []
 
     def begin(self, now: Instant) -> None:
-        """Somebody looks at the list from now on."""
+        """Start sampling with full budgets."""
         self._usual, self._unusual = Budget(), Budget()
         self._refilled_s = now.monotonic_s
 
     def rows_after(self, number: int) -> OperationsAnswer:
-        """The rows after a number, oldest first.
+        """Return the rows after row `number`, oldest first.
 
-        A number this node has not reached yet is one of an earlier life: all rows are told.
+        A number that this node has not reached yet must come from before a restart, so all rows are
+        returned.
         """
-        known = number if number <= self._last else 0
-        rows = tuple(row for row in self._rows if row.number > known)
+        cursor = number if number <= self._last else 0
+        rows = tuple(replicas for replicas in self._rows if replicas.number > cursor)
         return OperationsAnswer(operations=rows, last=self._last, answered=self._answered)
 
     def on_answer(self, subject: Subject | None, began_s: float, reply: ClientReply) -> None:
-        """A request was answered, which began at that monotonic time; keep it if there is room for
-        more. `subject` is None if it is about many keys."""
+        """Sample an answered request if the budget allows.
+
+        `began_s` is the request's monotonic start time. `subject` is None for a multi-key request.
+        """
         if isinstance(reply, PutDone | GetDone):
             budget = self._unusual if reply.degraded else self._usual
         elif isinstance(reply, Failed):
@@ -106,7 +108,7 @@ class OperationList:
             self._this_turn.append(_Answered(subject, began_s, reply))
 
     def end_turn(self, now: Instant) -> None:
-        """What was answered in this turn is durable, and done."""
+        """Add rows for the operations of the turn that just committed, and refill the budgets."""
         for answered in self._this_turn:
             self._keep(answered, now)
         self._this_turn.clear()
@@ -115,7 +117,7 @@ class OperationList:
         self._refilled_s = now.monotonic_s
 
     def clear(self) -> None:
-        """Nobody looks any more."""
+        """Discard the buffered rows when sampling stops."""
         self._rows.clear()
 
     def _keep(self, answered: _Answered, now: Instant) -> None:
@@ -139,14 +141,14 @@ class OperationList:
 
 
 def answered_by(reply: PutDone | GetDone | Failed) -> tuple[str, ...]:
-    """Who had answered in favour by then; a failure does not say."""
+    """Return the nodes that had acknowledged at response time, or () for a failure."""
     if isinstance(reply, PutDone):
         return reply.acked
     return reply.replied if isinstance(reply, GetDone) else ()
 
 
 def outcome_of(reply: PutDone | GetDone | Failed) -> str:
-    """An answer in one word, for people."""
+    """Return a short label for a response, such as `ok`, `conflict` or `not found`."""
     if isinstance(reply, Failed):
         return FailureKind(reply.kind).name.lower().replace("_", " ")
     if isinstance(reply, GetDone):

@@ -1,13 +1,13 @@
-"""Which nodes may fill the N slots of a key right now.
+"""Replica plans: the nodes that currently serve the N preference-list entries of a key.
 
-In strict mode these are the reachable primaries, each in its own slot. In sloppy mode the next
-reachable node clockwise fills the slot of a primary that cannot be reached, and keeps a hint for
-that primary (Dynamo §4.6). No node fills two slots. If too few nodes are left, a slot stays empty.
+In strict mode, the plan consists of the reachable primaries. In sloppy mode, each unreachable
+primary is replaced by the next reachable node clockwise, which stores a hint for it (Dynamo §4.6).
+No node serves two entries, so an entry stays empty if too few nodes remain.
 
-While a partition moves, writes go to its other row, too, and need a quorum in both.
+While a range moves, writes go to both of its replica sets and need a quorum in each.
 
-If a quorum is missing, the functions at the end say in words who was away: all nodes may be up, and
-a link between them cut.
+The functions at the end of the module describe a missed quorum. They name the unreachable nodes
+because all nodes may be up while a link between them is cut.
 """
 
 from __future__ import annotations
@@ -25,62 +25,68 @@ from kvctl_node.topology.active import QuorumDefaults, RingInForce
 
 
 class Slots(NamedTuple):
-    """The nodes to ask, and for whom each of them answers."""
+    """The nodes to contact for a request, and the primary that each of them represents."""
 
     by_node: Mapping[str, str]
-    """Node → the primary whose slot it fills; a primary fills its own."""
+    """Maps each node to the primary that it represents. A primary maps to itself."""
     missing: tuple[str, ...]
-    """Primaries whose slot nobody fills."""
+    """The unreachable primaries that have no fallback."""
     stand_ins: Mapping[str, str]
-    """Fallback → the primary it stands in for; empty while all primaries are there."""
+    """Maps each fallback to the primary that it replaces. Empty if all primaries are reachable."""
     others: tuple[str, ...]
-    """The nodes to ask besides the one that coordinates; in the usual case sorted, so that the
-    order of the owners does not matter."""
+    """The nodes to contact, excluding the coordinator.
+
+    They are normally sorted, so that the order of the preference list does not matter.
+    """
 
     degraded: bool
-    """Whether some primary does not take part."""
+    """Whether any primary is left out of the request."""
     groups: tuple[Group, ...] = ()
-    """The data centers of whose owners the request needs a majority, this node's own first; empty
-    if it needs R or W owners, wherever they are."""
+    """One group per data center in which a majority is required, starting with the local one.
+
+    Empty if the request needs R or W replicas regardless of location.
+    """
     relays: tuple[tuple[str, ...], ...] = ()
-    """The owners in each other data center: one of them is sent a put, and passes it on."""
+    """The replicas in each remote data center. One receives the put and relays it to the rest."""
     only_far_centers_away: bool = False
-    """Whether some primary is missing, though none that the request waits for: a whole data center
-    other than this node's cannot be reached."""
+    """Whether the only missing primaries are entire remote data centers that are not awaited."""
     other_row: tuple[Group, ...] = ()
-    """Where a write needs a quorum in the other row of a partition that moves."""
+    """The additional quorums that a write needs in the other replica set of a moving range."""
     in_read_row: Slots | None = None
-    """The slots of the row that answers reads, if these are of both rows."""
+    """The plan for the replica set that serves reads, if this plan spans both sets."""
 
     @property
     def alike(self) -> Hashable:
-        """Requests for which this is the same may share messages."""
+        """A key that is equal for plans whose requests can share messages."""
         if self.in_read_row is None:
             return self.others
         return self.in_read_row.others, tuple(frozenset(group.nodes) for group in self.other_row)
 
     @property
     def read_row(self) -> Slots:
-        """Whose answers tell what the key holds."""
+        """The part of this plan that covers the replica set that serves reads."""
         return self.in_read_row or self
 
     @property
     def away(self) -> tuple[str, ...]:
-        """The primaries that could not be reached, whether or not another node stands in."""
+        """The unreachable primaries, with or without a fallback."""
         return (*self.stand_ins.values(), *self.missing)
 
     def stands_for(self, node: str) -> str:
-        """The primary a fallback stands in for, "" for a primary."""
+        """Return the primary that `node` replaces, or "" if `node` is not a fallback."""
         return self.stand_ins.get(node, "")
 
     @property
     def size(self) -> int:
-        """N, or what is asked of it: a read may leave other data centers alone."""
+        """The number of preference-list entries: N, or fewer for a read in one data center."""
         return len(self.by_node) + len(self.missing)
 
     def quorum(self, count: int) -> Quorum:
-        """What counts the answers of these nodes. `count`: R or W, in the row that answers reads
-        if no data centers are named."""
+        """Return a new quorum tally for this plan.
+
+        `count` is the R or W for the replica set that serves reads. It is ignored if the plan has
+        per-data-center groups.
+        """
         reads = self.in_read_row or self
         size = len(reads.by_node) + len(reads.missing)
         groups = reads.groups or (Group(count, reads.by_node, size),)
@@ -88,7 +94,7 @@ class Slots(NamedTuple):
 
 
 class SlotChooser:
-    """Fills the slots of a partition by what is believed reachable at this moment."""
+    """A planner that selects the replicas for a request based on current liveness."""
 
     def __init__(self, ring: RingInForce, liveness: PeerLiveness, quorum: QuorumDefaults) -> None:
         self._ring = ring
@@ -98,21 +104,21 @@ class SlotChooser:
     def choose(
         self, partition: int, requested_mode: int, wanted: int = 0, *, reads: bool = False
     ) -> Slots:
-        """Who fills which slot. `requested_mode` 0: the default. HOT PATH.
+        """Return the replica plan for a request in `partition`. HOT PATH.
 
-        `wanted`: R or W of the request, or its level; a level is another matter where there are
-        several data centers (`center_slots`). A request that does not only read has slots in both
-        rows of a partition that moves.
+        A `requested_mode` of 0 selects the default mode. `requested` is the request's R, W or
+        consistency level, which matters only with multiple data centers (see `dc_replica_plan`).
+        The plan for a write includes both replica sets of a moving range.
         """
-        slots = self._in_first_row(partition, requested_mode, wanted, reads=reads)
+        plan = self._in_first_row(partition, requested_mode, wanted, reads=reads)
         if reads or partition not in self._ring.moving:
-            return slots
-        return self._in_both_rows(slots, partition, wanted)
+            return plan
+        return self._in_both_rows(plan, partition, wanted)
 
     def _in_first_row(
         self, partition: int, requested_mode: int, wanted: int, *, reads: bool
     ) -> Slots:
-        """The slots of the row that answers reads."""
+        """Return the plan for the replica set that serves reads."""
         ring, liveness = self._ring, self._liveness
         primaries, own = ring.map.owners[partition], ring.name
         if len(liveness.reachable) == len(liveness.peers):
@@ -133,43 +139,49 @@ class SlotChooser:
         if guests:
             fallbacks = tuple(node for node in preference.fallbacks if node not in guests)
             preference = PreferenceList(preference.primaries, fallbacks)
-        slots = walk(preference, unreachable, self._ring.centers)
-        filled = {slot.node: slot.primary for slot in slots if slot.node is not None}
-        missing = tuple(slot.primary for slot in slots if slot.node is None)
-        stand_ins = {
-            slot.node: slot.primary for slot in slots if slot.node is not None and slot.hinted
+        entries = walk(preference, unreachable, self._ring.centers)
+        filled = {entry.node: entry.primary for entry in entries if entry.node is not None}
+        missing = tuple(entry.primary for entry in entries if entry.node is None)
+        fallback_map = {
+            entry.node: entry.primary
+            for entry in entries
+            if entry.node is not None and entry.hinted
         }
         others = tuple(node for node in filled if node != self._ring.name)
-        return Slots(filled, missing, stand_ins, others, bool(missing or stand_ins))
+        return Slots(filled, missing, fallback_map, others, bool(missing or fallback_map))
 
     def _in_both_rows(self, slots: Slots, partition: int, wanted: int) -> Slots:
-        """The same, and the owners of the partition's other row in places of their own. A hint is
-        kept for those who cannot be reached."""
+        """Extend `plan` with the other replica set of a moving range.
+
+        Unreachable replicas in that set get a hint instead of a fallback.
+        """
         ring, liveness = self._ring, self._liveness
-        row = ring.moving[partition]
-        there = {node: node for node in row if liveness.can_reach(node)}
-        away = [node for node in row if not (node in there or node in slots.missing)]
-        by_node = {**there, **slots.by_node}
+        replicas = ring.moving[partition]
+        reachable = {node: node for node in replicas if liveness.can_reach(node)}
+        unreachable = [
+            node for node in replicas if not (node in reachable or node in slots.missing)
+        ]
+        by_node = {**reachable, **slots.by_node}
         return Slots(
             by_node,
-            (*slots.missing, *away),
+            (*slots.missing, *unreachable),
             slots.stand_ins,
             tuple(sorted(node for node in by_node if node != ring.name)),
-            slots.degraded or bool(away),
-            only_far_centers_away=slots.only_far_centers_away and not away,
-            other_row=self._second_groups(row, there, wanted),
+            slots.degraded or bool(unreachable),
+            only_far_centers_away=slots.only_far_centers_away and not unreachable,
+            other_row=self._second_groups(replicas, reachable, wanted),
             in_read_row=slots,
         )
 
     def _second_groups(self, row: Row, there: Collection[str], wanted: int) -> tuple[Group, ...]:
-        """W owners, as people set it: the row may have been made when it was less."""
+        """Return the quorum for the other replica set, honoring a W that has since been raised."""
         needed = min(len(row), max(self._ring.moving_w, self._quorum.w))
         return (Group(needed, there, len(row)),)
 
 
 @lru_cache(maxsize=1 << 16)
 def _own_slots(primaries: tuple[str, ...], own: str) -> Slots:
-    """Everybody in their own place: the usual case, made once per distinct preference list."""
+    """Return the plan for the common case that all primaries are reachable."""
     others = tuple(sorted(node for node in primaries if node != own))
     return Slots({node: node for node in primaries}, (), {}, others, degraded=False)
 
@@ -190,13 +202,13 @@ def who_is_there(slots: Slots) -> str:
             f"{len(group.nodes)} of {group.size} replicas reachable in data center {group.center}"
             for group in short
         )
-    stand_ins = slots.stand_ins
-    there = f"{len(slots.by_node) - len(stand_ins)} of {slots.size} replicas"
-    away = f" (unreachable: {', '.join(slots.away)})" if slots.away else ""
-    if not stand_ins:
-        return f"{there} reachable{away}"
-    named = "fallback nodes" if len(stand_ins) > 1 else "fallback node"
-    return f"{there} and {named} {', '.join(stand_ins)} reachable{away}"
+    fallbacks = slots.stand_ins
+    summary = f"{len(slots.by_node) - len(fallbacks)} of {slots.size} replicas"
+    unreachable = f" (unreachable: {', '.join(slots.away)})" if slots.away else ""
+    if not fallbacks:
+        return f"{summary} reachable{unreachable}"
+    noun = "fallback nodes" if len(fallbacks) > 1 else "fallback node"
+    return f"{summary} and {noun} {', '.join(fallbacks)} reachable{unreachable}"
 
 
 def what_is_needed(slots: Slots, letter: str, count: int) -> str:
@@ -212,26 +224,31 @@ def who_is_silent(quorum: Quorum) -> str:
 def why_too_few(quorum: Quorum, slots: Slots, liveness: PeerLiveness, r: int) -> str:
     """Explain a missed read quorum: `1 of R=2 required replicas available (unavailable: n3)`.
 
-    A stand-in that answered without the key is not silent, though it does not count. A request that
-    can no longer succeed does not wait for the others: they are not silent either.
+    A fallback that responded without the key does not count toward R, but is not listed as
+    unresponsive. Nor are nodes that the request stopped waiting for because it could no longer
+    succeed.
     """
     empty = [node for node in quorum.lost if node in slots.stand_ins and liveness.can_reach(node)]
     if quorum.is_missed:
         pending = [node for node in quorum.nodes if quorum.is_waiting_for(node)]
-        able = len(quorum.acked) + sum(node not in slots.stand_ins for node in pending)
-        away = [*(node for node in quorum.lost if node not in empty), *slots.missing]
-        said = f"{able} of R={r} required replicas available"
-        said += f" (unavailable: {', '.join(away)})" if away else ""
+        available = len(quorum.acked) + sum(node not in slots.stand_ins for node in pending)
+        unavailable = [*(node for node in quorum.lost if node not in empty), *slots.missing]
+        summary = f"{available} of R={r} required replicas available"
+        summary += f" (unavailable: {', '.join(unavailable)})" if unavailable else ""
     else:
-        silent = [node for node in quorum.nodes if node not in quorum.acked and node not in empty]
-        said = f"{len(quorum.acked)} of R={r} required replicas responded{_none_from(silent)}"
+        unresponsive = [
+            node for node in quorum.nodes if node not in quorum.acked and node not in empty
+        ]
+        summary = (
+            f"{len(quorum.acked)} of R={r} required replicas responded{_none_from(unresponsive)}"
+        )
     if not empty:
-        return said
+        return summary
     owners = ", ".join(slots.stand_ins[node] for node in empty)
     nodes, have = ("node", "has") if len(empty) == 1 else ("nodes", "have")
     return (
-        f"{said}; fallback {nodes} {', '.join(empty)} (for {owners}) {have} no data for the key, "
-        "which does not prove that the key is absent"
+        f"{summary}; fallback {nodes} {', '.join(empty)} (for {owners}) {have} no data for the "
+        "key, which does not prove that the key is absent"
     )
 
 

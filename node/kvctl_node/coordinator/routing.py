@@ -1,8 +1,8 @@
-"""The way in for client requests: which node coordinates each, and with whom it shares its way.
+"""The entry point for client requests: validation, batching and choice of coordinator.
 
-A request is checked first; a refusal means that nothing was done. Then this node coordinates it, if
-it fills a slot of the key, or hands it to a node that does, once. Requests of one frame that go to
-the same replicas are coordinated together.
+Each request is validated first, so a rejection means that nothing was done. This node then
+coordinates the request if it is in the key's replica plan, or else forwards the request, at most
+once, to a node that is. Requests from one frame that go to the same replicas are batched.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan
 from kvctl_node.protocol.peer_messages import Forward, ForwardReply, ReplicaRefused
 
 FORWARDS_KNOWN_MAX: Final = 8192
-"""Forwarded puts that are remembered, to know a repeated message for what it is."""
+"""Maximum number of forwarded puts remembered for duplicate detection."""
 
 
 class Routing:
-    """Takes the requests of clients, and those that other nodes hand on."""
+    """The dispatcher for client requests and for requests that other nodes forward."""
 
     def __init__(
         self,
@@ -60,41 +60,45 @@ class Routing:
             ClientGet: GetBatching(here, slots, checks, in_flight),
         }
         self._forwards_known: dict[tuple[str, int], None] = {}
-        """(sender, id) of forwarded puts, the oldest first."""
+        """The (sender, ID) of recently forwarded puts, oldest first."""
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {Forward: self.on_forward}
 
-    # ------------------------------------------------------------ from clients
+    # ------------------------------------------------------------ client requests
 
     def on_client_requests(
         self, client: bytes, requests: Sequence[ClientPut | ClientGet], now: Instant
     ) -> None:
-        """Coordinate puts of a frame, or gets; those with the same replicas do it together."""
-        alone = requests
+        """Coordinate either the puts or the gets of a frame, batching them where possible."""
+        unbatched = requests
         if len(requests) > 1 and self._may_share(requests):
-            batching = self.batching[type(requests[0])]
-            batches, alone = batching.batches_of(client, requests, now)
+            batcher = self.batching[type(requests[0])]
+            batches, unbatched = batcher.batches_of(client, requests, now)
             for batch in batches:
                 self._in_flight.begin(batch, now)
-        for request in alone:
-            refusal = self._checks.refusal(request, now)
-            if refusal is None:
+        for request in unbatched:
+            rejection = self._checks.refusal(request, now)
+            if rejection is None:
                 self._route(request, Origin(client, request.id), now)
             else:
-                self._here.outbox.reply(client, refusal)
+                self._here.outbox.reply(client, rejection)
 
     def on_client_scan(self, client: bytes, request: ClientScan, now: Instant) -> None:
         """Coordinate one page of a scan."""
-        refusal = self._checks.refusal(request, now)
-        if refusal is not None:
-            self._here.outbox.reply(client, refusal)
+        rejection = self._checks.refusal(request, now)
+        if rejection is not None:
+            self._here.outbox.reply(client, rejection)
             return
         scan = ScanCoordinator(self._here, request, Origin(client, request.id), now)
         self._in_flight.begin(scan, now)
 
     def _may_share(self, requests: Sequence[ClientPut | ClientGet]) -> bool:
-        """Not if each has to be traced, or to be refused, or to be weighed for what it proves."""
+        """Return whether batching is possible.
+
+        Requests need individual handling while a client is tracing, when some would be rejected by
+        backpressure, and when local records may not be authoritative.
+        """
         here, in_flight = self._here, self._in_flight
         return (
             not here.observer.watched
@@ -102,45 +106,45 @@ class Routing:
             and here.replica.all_authoritative
         )
 
-    # ------------------------------------------------------------ here, or elsewhere
+    # ------------------------------------------------------------ coordinating and forwarding
 
     def _route(self, request: ClientPut | ClientGet, origin: Origin, now: Instant) -> None:
-        """Coordinate here if this node fills a slot of the key, else hand the request on, once.
+        """Coordinate the request if this node is in its replica plan, or else forward it.
 
-        A put that is stored here is finished here, whoever owns the key by now: they may not know
-        of it, and would store it once more, under another dot.
+        A put that is already stored here is always finished here. The key's new replicas may not
+        know about it, and would store it again under another dot.
         """
         here = self._here
         partition = here.ring.map.partition_of(request.key)
         reads = type(request) is ClientGet
-        wanted = request.r if type(request) is ClientGet else request.w
-        slots = self._slots.choose(partition, request.mode, wanted, reads=reads)
-        if origin.stored or here.name in slots.read_row.by_node:
+        requested = request.r if type(request) is ClientGet else request.w
+        plan = self._slots.choose(partition, request.mode, requested, reads=reads)
+        if origin.stored or here.name in plan.read_row.by_node:
             coordinator: RequestCoordinator
             if type(request) is ClientPut:
-                put = coordinator = PutCoordinator(here, request, partition, slots, origin, now)
+                put = coordinator = PutCoordinator(here, request, partition, plan, origin, now)
                 if here.liveness.expected and put.counted.is_missed:
-                    refusal = put.too_few_reachable()
-                    coordinator = WaitingPut(here, request, origin, now, refusal)
+                    rejection = put.too_few_reachable()
+                    coordinator = WaitingPut(here, request, origin, now, rejection)
             else:
-                coordinator = GetCoordinator(here, request, partition, slots, origin, now)
+                coordinator = GetCoordinator(here, request, partition, plan, origin, now)
             self._in_flight.begin(coordinator, now)
         elif origin.forwarded_by:
-            refused = ReplicaRefused(origin.forward_id, FailureKind.UNAVAILABLE, "not a replica")
-            here.outbox.send(origin.forwarded_by, refused)
+            rejected = ReplicaRefused(origin.forward_id, FailureKind.UNAVAILABLE, "not a replica")
+            here.outbox.send(origin.forwarded_by, rejected)
         elif isinstance(request, ClientPut) and not request.may_forward:
-            why = f"{here.name} is not a replica of the key; nothing was stored"
-            send_answer(here.outbox, origin, Failed(request.id, FailureKind.NOT_OWNER, why))
+            message = f"{here.name} is not a replica of the key; nothing was stored"
+            send_answer(here.outbox, origin, Failed(request.id, FailureKind.NOT_OWNER, message))
         else:
-            handed_on = ForwardedRequest(
-                here, request, slots, origin, now, self._detector, self._rng
+            forwarded = ForwardedRequest(
+                here, request, plan, origin, now, self._detector, self._rng
             )
-            self._in_flight.begin(handed_on, now)
+            self._in_flight.begin(forwarded, now)
 
     def take_up(
         self, request: ClientPut | ClientGet | ClientScan, origin: Origin, now: Instant
     ) -> None:
-        """Go on with a request that was under way when the ring changed."""
+        """Restart a request that was in flight when the ring changed."""
         here = self._here
         if isinstance(request, ClientScan):
             self._in_flight.begin(ScanCoordinator(here, request, origin, now), now)
@@ -160,41 +164,44 @@ class Routing:
             self._begin_again(request, origin, now)
 
     def on_peer_reachable(self, now: Instant) -> None:
-        """Puts may have waited for that."""
+        """Restart the puts that were parked until a new replica became reachable."""
         for request, origin in self._in_flight.take_waiting():
             self._begin_again(request, origin, now)
 
     def _begin_again(self, request: ClientPut | ClientGet, origin: Origin, now: Instant) -> None:
-        """As at first, unless this node was stalled for so long that nobody waits any more."""
+        """Route the request again, or fail it if its deadline passed while the node was stalled."""
         if now.wall_ms > request.deadline_ms:
             send_answer(self._here.outbox, origin, too_late(request, now))
         else:
             self._route(request, origin, now)
 
     def on_forward(self, sender: str, message: Forward, now: Instant) -> None:
-        """Coordinate another node's request; never forwarded again."""
+        """Coordinate a request that a peer forwarded. It is never forwarded a second time."""
         outbox, request = self._here.outbox, message.request
         if isinstance(request, ClientPut) and self._is_repeated(sender, message.id):
             return
         if message.target_generation not in (0, self._identity.generation):
-            # It may be a second copy of what an earlier life of this node has answered already.
-            refused = ReplicaRefused(
+            # This may be a duplicate of a request that this node answered before it restarted.
+            rejected = ReplicaRefused(
                 message.id, FailureKind.UNAVAILABLE, "the node restarted after the request was sent"
             )
-            outbox.send(sender, refused)
+            outbox.send(sender, rejected)
             return
-        refusal = self._checks.refusal(request, now)
-        if refusal is not None:
-            outbox.send(sender, ForwardReply(message.id, refusal))
+        rejection = self._checks.refusal(request, now)
+        if rejection is not None:
+            outbox.send(sender, ForwardReply(message.id, rejection))
         else:
             self._route(request, Origin(b"", request.id, sender, message.id), now)
 
     def _is_repeated(self, sender: str, forward_id: int) -> bool:
-        """A put that was refused is over: a second copy of the message must not store it."""
-        known = self._forwards_known
-        if (sender, forward_id) in known:
+        """Remember a forwarded put, and return whether it was seen before.
+
+        A duplicate message must not store a put that was already rejected.
+        """
+        seen = self._forwards_known
+        if (sender, forward_id) in seen:
             return True
-        known[sender, forward_id] = None
-        if len(known) > FORWARDS_KNOWN_MAX:
-            del known[next(iter(known))]
+        seen[sender, forward_id] = None
+        if len(seen) > FORWARDS_KNOWN_MAX:
+            del seen[next(iter(seen))]
         return False

@@ -1,18 +1,19 @@
-"""One page of a scan over the whole cluster, in (partition, key) order.
+"""The scan coordinator, which reads one page of a cluster-wide scan in (partition, key) order.
 
-Every member holds the keys of many partitions. So all reachable members are asked for a page at
-once, from the same place on the circle (or only those in this data center, if the level says so).
-Each answers with what it holds up to some point. The page ends at the nearest of these points:
+Every member holds many token ranges, so the coordinator requests a page from all reachable members
+in parallel, starting at the same ring position. If the consistency level allows, it queries only
+the local data center. Each response is complete up to some position, and the page ends at the
+earliest of these positions, the *horizon*:
 
-    n1     a b   d e          this answer ends at e
-    n2     a   c d e f g      this answer ends at g
-    page   a b c d e          every key merged from all who hold it; the next page begins after e
+    n1     a b   d e          this response ends at e
+    n2     a   c d e f g      this response ends at g
+    page   a b c d e          each key is merged across replicas; the next page starts after e
 
-R owners of every partition in the page must have answered, or the scan is `unavailable`: a page
-never leaves out a key silently. A partial scan returns the page anyway, with a list of the ranges
-that had no quorum. Deleted keys are left out.
+R replicas of every range in the page must respond, or the scan fails with `unavailable`, so a page
+never silently omits a key. A partial scan returns the page anyway, with a list of the ranges that
+had no quorum. Deleted keys are omitted.
 
-A scan is not a snapshot: writes that happen meanwhile may or may not appear.
+A scan is not a snapshot: concurrent writes may or may not appear.
 """
 
 from __future__ import annotations
@@ -44,11 +45,11 @@ from kvctl_node.replication.replica.range_scan import PAGE_KEYS_MAX, THE_END, re
 from kvctl_node.ring.partition_map import Row
 
 _Copy = tuple[bytes, bytes]
-"""(encoded object, its recent requests, encoded)."""
+"""(encoded object, encoded idempotency log)."""
 
 
 class ScanCoordinator(RequestCoordinator):
-    """Coordinates one page; any node can."""
+    """Coordinator for one page of a scan. It can run on any node."""
 
     def __init__(
         self, here: CoordinatingNode, request: ClientScan, origin: Origin, now: Instant
@@ -124,71 +125,78 @@ class ScanCoordinator(RequestCoordinator):
             return
         name = self.here.name
         responded = (name, *sorted(self._pages.keys() - {name}))
-        asked = self._asked(self.here.ring.map.members)
-        unreachable = tuple(node for node in asked if node not in responded)
+        queried = self._asked(self.here.ring.map.members)
+        unreachable = tuple(node for node in queried if node not in responded)
         without_quorum = tuple(self._ranges_without_quorum(horizon))
         self.answer(ScanDone(*page, without_quorum, responded, unreachable))
 
     @property
     def _stays_near(self) -> bool:
-        """Whether its own data center is enough."""
+        """Whether the consistency level limits the scan to the local data center."""
         return self.here.quorum.level_of(self._request.r) != Level.QUORUM
 
     def _asked(self, row: Row) -> Row:
         return self.here.ring.near(row) if self._stays_near else row
 
     def _r(self) -> int:
-        wanted = self._request.r
+        requested = self._request.r
         if self._stays_near:
             return majority(len(self._asked(self.here.ring.map.owners[0])))
-        return wanted if wanted > 0 else self.here.quorum.r
+        return requested if requested > 0 else self.here.quorum.r
 
     def _horizon(self) -> Position | None:
-        """As far as every answer is complete; None for the end of the circle."""
+        """Return the position up to which all responses are complete (None: end of the ring)."""
         ends = [Position(page.next_partition, page.next_key) for page in self._pages.values()]
         return min((end for end in ends if end != THE_END), default=None)
 
     def _ranges_without_quorum(self, horizon: Position | None) -> Iterator[int]:
         owners, needed = self.here.ring.map.owners, self._r()
         unproven = {node: frozenset(page.unproven) for node, page in self._pages.items()}
-        doubtful = frozenset[int]().union(*unproven.values())
+        unverified = frozenset[int]().union(*unproven.values())
         last = len(owners) - 1 if horizon is None else horizon.partition
-        enough: set[tuple[str, ...]] = set()
+        satisfied: set[tuple[str, ...]] = set()
         for partition in range(self._request.partition, last + 1):
             group = self._asked(owners[partition])
-            if partition in doubtful:
-                if sum(partition not in unproven[one] for one in group if one in unproven) < needed:
+            if partition in unverified:
+                if (
+                    sum(
+                        partition not in unproven[replica]
+                        for replica in group
+                        if replica in unproven
+                    )
+                    < needed
+                ):
                     yield partition
-            elif group not in enough:
+            elif group not in satisfied:
                 if sum(node in self._pages for node in group) < needed:
                     yield partition
                 else:
-                    enough.add(group)
+                    satisfied.add(group)
 
     def _merged_page(
         self, horizon: Position | None
     ) -> tuple[list[tuple[bytes, bytes]], Position | None]:
-        """At most `limit` merged keys before the horizon, and where the next page starts."""
-        copies: dict[Position, set[_Copy]] = {}
-        for answer in self._pages.values():
-            for partition, key, content, recent in answer.entries:
-                place = Position(partition, key)
-                if horizon is None or place < horizon:
-                    copies.setdefault(place, set()).add((content, recent))
+        """Return up to `limit` merged keys before the horizon, and the start of the next page."""
+        records: dict[Position, set[_Copy]] = {}
+        for response in self._pages.values():
+            for partition, key, content, recent in response.entries:
+                position = Position(partition, key)
+                if horizon is None or position < horizon:
+                    records.setdefault(position, set()).add((content, recent))
         page: list[tuple[bytes, bytes]] = []
-        for place in sorted(copies):
+        for position in sorted(records):
             if len(page) == self._limit:
-                return page, place
-            content = self._shown(copies[place])
+                return page, position
+            content = self._shown(records[position])
             if content:
-                page.append((place.key, content))
+                page.append((position.key, content))
         return page, horizon
 
     def _shown(self, copies: set[_Copy]) -> bytes:
-        """The merged copies as the client asked for them, b"" if they are not to be shown."""
+        """Merge and encode a key's records, or return b"" if the scan should omit the key."""
         merged, *others = map(decode_object, {content for content, _ in copies})
         if others:
-            requests = [one for _, recent in copies for one in decode_recent(recent).applied]
+            requests = [entry for _, recent in copies for entry in decode_recent(recent).applied]
             for other in others:
                 merged = merge_objects(merged, other, requests)
         if merged.deleted:
@@ -202,7 +210,9 @@ class ScanCoordinator(RequestCoordinator):
 
 def _without_values(stored: StoredObject) -> StoredObject:
     siblings = tuple(
-        Sibling(one.actor, one.counter, None if one.value is None else b"", *one.request)
-        for one in stored.siblings
+        Sibling(
+            sibling.actor, sibling.counter, None if sibling.value is None else b"", *sibling.request
+        )
+        for sibling in stored.siblings
     )
     return StoredObject(stored.context, siblings, stored.overtaken)

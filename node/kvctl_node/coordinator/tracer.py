@@ -1,19 +1,22 @@
-"""Looks on while a node handles requests, and notes what it does for them, if somebody asks.
+"""On-demand tracing of the work that a node does for requests.
 
-    Node.on_peer_frame           on_messages    what other nodes ask of this one
-    a put is stored here         on_stored
-    RequestCoordinator.answer    on_answer
-    the end of the turn          commit         whom this node asks; then all of it has its end
+    call site                     hook           records
+    Node.on_peer_frame            on_messages    requests from other nodes
+    a put is stored locally       on_stored      the local write
+    RequestCoordinator.respond    on_response    the coordinator's span
+    the end of the turn           commit         outgoing requests, and the end time of all spans
 
-While nobody asks, each of these places costs one look at `active`. To ask is to have `[tracing]
-one_in` in the configuration, or to send a command, which holds for some seconds: the dashboard
-sends `operations` again and again, and `--trace` sends `trace` before its request and after it.
+While tracing is off, each call site costs a single check of `active`. Tracing is enabled by
+`[tracing] one_in` in the configuration, or by an admin command that takes out a lease of a few
+seconds. The dashboard sends `operations` repeatedly, and `--trace` sends `trace` before and after
+its request.
 
-Each node notes its own part of a request. The id of the coordinator's messages says whether a
-request is noted, so all nodes choose alike.
+Each node records only its own part of a request. The ID of the coordinator's messages determines
+whether a request is traced, so all nodes make the same choice.
 
-A time is that of a turn: from its beginning, after the poll, until all of it is durable and about
-to be sent. How long a message waited before it was received is not known here.
+Times have the granularity of a turn, which starts after the poll and ends when its writes are
+durable and its output is about to be sent. The time that a message waits before it is received is
+not measured.
 """
 
 from __future__ import annotations
@@ -52,25 +55,24 @@ from kvctl_node.protocol.trace_messages import (
 )
 
 LEASE_S: Final = 5.0
-"""Whoever has not asked for this time has gone."""
+"""How long tracing stays enabled after the last `operations` or `trace` command."""
 TOLD_MAX: Final = 512
-"""Spans kept for the next question."""
+"""Maximum number of spans buffered for the next `trace` command."""
 REMEMBERED_MAX: Final = 1024
-"""Reads and hints that something may follow from; the oldest are forgotten."""
+"""Maximum number of reads and hints remembered for linking later spans. The oldest are evicted."""
 
 _Asking = ReplicaPut | ReplicaPuts | ReplicaGet | ReplicaGets
 _ANSWERS = (ForwardReply, ReplicaRefused)
-"""To a request that was handed on."""
+"""The possible replies to a forwarded request."""
 
 
 def is_sampled(message_id: int, one_in: int) -> bool:
-    """Whether one of so many ids is this one. Neighbours are not alike."""
+    """Return whether `message_id` is in a 1-in-`one_in` sample. Adjacent IDs are uncorrelated."""
     return ((message_id * 0x9E3779B97F4A7C15 & 0xFFFFFFFFFFFFFFFF) >> 32) % one_in == 0
 
 
 class Request(Protocol):
-    """A request that is coordinated here, or several that share their way, as seen by who looks on
-    (`kvctl_node.coordinator.base`)."""
+    """The tracer's view of a `RequestCoordinator`, which may represent a batch."""
 
     id: int
     size: int
@@ -85,62 +87,62 @@ class Request(Protocol):
 
 
 class Noted(NamedTuple):
-    """Something that this node does for a request."""
+    """A span recorded on this node, with the coordinator and message ID of its request."""
 
     coordinator: str
     message_id: int
-    """Of the message by which the coordinator asks others."""
+    """The ID of the coordinator's messages to the replicas."""
     span: Span
 
     @property
     def trace_id(self) -> str:
-        """Of a trace that begins with the coordinator."""
+        """The ID of the trace whose root is the coordinator's span."""
         return trace_id(self.coordinator, self.message_id)
 
 
 class Observer:
-    """What one node does for requests."""
+    """The recorder of one node's spans and recent operations."""
 
     def __init__(self, name: str, outbox: Outbox, clock: ClusterClock, *, one_in: int = 0) -> None:
         self.active = one_in > 0
-        """Whether anything is to be noted."""
+        """Whether tracing is enabled, either by the configuration or by a lease."""
         self.watched = False
-        """Whether somebody has asked a moment ago."""
+        """Whether a recent `operations` or `trace` command holds a lease."""
         self.on_sampled: Callable[[Sequence[tuple[str, Span]]], None] = lambda _: None
-        """Gets the sampled spans of a turn, each with the id of its trace."""
+        """Callback that receives each turn's sampled spans as (trace ID, span) pairs."""
         self._name, self._one_in = name, one_in
         self._outbox, self._clock = outbox, clock
         self._until_s = 0.0
         self._operations = OperationList()
         self._told: deque[Span] = deque(maxlen=TOLD_MAX)
         self._coordinated: deque[Request] = deque(maxlen=TOLD_MAX)
-        """Traced requests, from their beginning here."""
+        """The traced requests that this node has started to coordinate."""
         self._asked: dict[str, list[str]] = {}
-        """Span of a traced request → who was asked, once for each message."""
+        """The nodes contacted for each traced request, once per message, by span ID."""
         self._done: list[Noted] = []
-        """Ends with this turn."""
+        """The spans that end with this turn."""
         self._stored: list[int] = []
-        """Ids of requests whose own copy becomes durable with this turn."""
+        """The IDs of requests whose local write becomes durable in this turn."""
         self._forwarded: dict[int, Noted] = {}
-        """Traced requests that wait for another node, by the id of the message."""
+        """The spans of forwarded requests that await a reply, by message ID."""
         self._reads: dict[str, None] = {}
-        """Spans of reads, which a repair may follow."""
+        """The IDs of read spans, to which a later read repair can link."""
         self._hints: dict[tuple[str, bytes], Noted] = {}
-        """(owner, key) → the write that left a hint here."""
+        """The span of each write that stored a hint here, by (primary, key)."""
         self._homeward: dict[tuple[str, int], Noted] = {}
-        """(owner, id) → a hint on its way."""
+        """The spans of hint deliveries in flight, by (primary, message ID)."""
 
-    # ------------------------------------------------------------ who asks
+    # ------------------------------------------------------------ admin commands
 
     def on_operations(self, arguments: OperationsRequest, now: Instant) -> OperationsAnswer:
-        """Go on, and tell of the operations after a number."""
+        """Renew the lease and return the operations after row `arguments.after`."""
         self._watch(now)
         return self._operations.rows_after(arguments.after)
 
     def on_trace(self, _: TraceRequest, now: Instant) -> TraceAnswer:
-        """Go on, and tell the spans of all traced requests."""
+        """Renew the lease and return the spans of all traced requests."""
         self._watch(now)
-        return TraceAnswer(list(self._told), any(not one.done for one in self._coordinated))
+        return TraceAnswer(list(self._told), any(not request.done for request in self._coordinated))
 
     def _watch(self, now: Instant) -> None:
         if not self.watched:
@@ -151,8 +153,8 @@ class Observer:
     def _stop_watching(self) -> None:
         self.watched, self.active = False, self._one_in > 0
         self._operations.clear()
-        for kept in (self._told, self._coordinated, self._asked, self._forwarded):
-            kept.clear()
+        for buffer in (self._told, self._coordinated, self._asked, self._forwarded):
+            buffer.clear()
         if not self.active:
             for remembered in (self._reads, self._hints, self._homeward):
                 remembered.clear()
@@ -162,10 +164,10 @@ class Observer:
             return self.watched
         return self._one_in > 0 and is_sampled(message_id & ~ROUND_BITS, self._one_in)
 
-    # ------------------------------------------------------------ what happens in a turn
+    # ------------------------------------------------------------ hooks
 
     def on_messages(self, sender: str, messages: Sequence[PeerMessage], now: Instant) -> None:
-        """What this node is asked as a replica, and answers that end something."""
+        """Start spans for a peer's replica requests, and end those that its replies complete."""
         for message in messages:
             if isinstance(message, RelayedPut):
                 self._on_asked(message.origin, message.put, now)
@@ -185,56 +187,60 @@ class Observer:
             _remember(self._reads, read_id, None)
             span = self._span("read copy", read_id, parent, now)
         else:
-            own_id = part_span(coordinator, message.id, self._name, "put")
-            span = self._span("store copy", own_id, parent, now)
+            span_id = part_span(coordinator, message.id, self._name, "put")
+            span = self._span("store copy", span_id, parent, now)
             span.links = [read_id] if read_id in self._reads else []
         span.attributes |= _about(message)
-        noted = Noted(coordinator, message.id, span)
-        self._done.append(noted)
+        recorded = Noted(coordinator, message.id, span)
+        self._done.append(recorded)
         if isinstance(message, ReplicaPut) and message.stands_for:
             span.attributes["kvctl.hint_for"] = message.stands_for
-            _remember(self._hints, (message.stands_for, message.key), noted)
+            _remember(self._hints, (message.stands_for, message.key), recorded)
 
     def on_begin(self, request: Request) -> None:
-        """A traced request begins to be coordinated here."""
+        """Register a traced request that this node starts to coordinate."""
         self._coordinated.append(request)
 
     def on_stored(self, message_id: int) -> None:
-        """A put that is coordinated here has stored its own copy."""
+        """Record that a put coordinated by this node has been stored locally."""
         if self._is_noted(message_id):
             self._stored.append(message_id)
 
     def on_answer(self, request: Request, reply: ClientReply | None) -> None:
-        """A request was answered; None: several, together."""
+        """Record the coordinator's span for an answered request. `reply` is None for a batch."""
         subject = request.subject()
         if self.watched and reply is not None and request.is_operation:
             self._operations.on_answer(subject, request.began.monotonic_s, reply)
         if subject is None or not self._is_noted(request.id):
             return
-        own_id = request_span(self._name, request.id)
-        span = self._span(f"coordinate {subject.op}", own_id, "", request.began)
+        span_id = request_span(self._name, request.id)
+        span = self._span(f"coordinate {subject.op}", span_id, "", request.began)
         if request.id & TRACED:
             span.parent = request_span(*request.asker)
-            span.asked = self._asked_of(own_id)
-        is_one = bool(subject.key)
-        span.attributes |= _of_key(subject.key) if is_one else {"kvctl.requests": request.size}
+            span.asked = self._asked_of(span_id)
+        is_single = bool(subject.key)
+        span.attributes |= _of_key(subject.key) if is_single else {"kvctl.requests": request.size}
         span.error = reply.message if isinstance(reply, Failed) else ""
         self._done.append(Noted(self._name, request.id, span))
 
     def commit(self, began: Instant, store: Callable[[], None], now: Callable[[], Instant]) -> None:
-        """Commit the turn that began then: only now is done what it did. Raises `StorageError`."""
+        """Commit the turn by calling `store`, then end its spans. Raises `StorageError`."""
         for peer, messages in self._outbox.to_peers.items():
             for message in messages:
                 self._on_sent(peer, message, began)
-        storing = now()
+        commit_began = now()
         store()
         ended = self._clock.read(now())
-        done = [*self._done, *self._commits(storing)]
+        done = [*self._done, *self._commits(commit_began)]
         self._done, self._stored = [], []
-        for one in done:
-            one.span.ended_ns = _ns(ended)
-        self._told += [one.span for one in done if one.message_id & TRACED]
-        sampled = [(one.trace_id, one.span) for one in done if not one.message_id & TRACED]
+        for recorded in done:
+            recorded.span.ended_ns = _ns(ended)
+        self._told += [recorded.span for recorded in done if recorded.message_id & TRACED]
+        sampled = [
+            (recorded.trace_id, recorded.span)
+            for recorded in done
+            if not recorded.message_id & TRACED
+        ]
         if sampled:
             self.on_sampled(sampled)
         if self.watched:
@@ -242,10 +248,10 @@ class Observer:
             if ended.monotonic_s >= self._until_s:
                 self._stop_watching()
 
-    # ------------------------------------------------------------ messages and spans
+    # ------------------------------------------------------------ spans
 
     def _on_sent(self, peer: str, message: PeerMessage, began: Instant) -> None:
-        """What this node asks of others, as far as it concerns a request that is noted."""
+        """Update the spans of recorded requests for a message that this node is sending."""
         if isinstance(message, _Asking):
             self._note_asked(message.id, peer)
         elif isinstance(message, RelayedPut) and message.origin == self._name:
@@ -255,16 +261,18 @@ class Observer:
                 if (coordinator, message_id) == (peer, message.id):
                     span.error = message.reason
         elif isinstance(message, HandoffPut) and (peer, message.key) in self._hints:
-            coordinator, message_id, left = self._hints.pop((peer, message.key))
-            own_id = part_span(coordinator, message_id, self._name, "handoff")
-            home = self._span("bring hint home", own_id, left.parent, began)
-            home.links = [left.id]
-            _remember(self._homeward, (peer, message.id), Noted(coordinator, message_id, home))
+            coordinator, message_id, write_span = self._hints.pop((peer, message.key))
+            span_id = part_span(coordinator, message_id, self._name, "handoff")
+            handoff_span = self._span("bring hint home", span_id, write_span.parent, began)
+            handoff_span.links = [write_span.id]
+            _remember(
+                self._homeward, (peer, message.id), Noted(coordinator, message_id, handoff_span)
+            )
         elif isinstance(message, Forward) and message.request.id & TRACED and self.watched:
             request = message.request
             op = "put" if isinstance(request, ClientPut) else "get"
-            own_id, parent = request_span(self._name, message.id), request_span("", request.id)
-            span = self._span(f"forward {op}", own_id, parent, began)
+            span_id, parent = request_span(self._name, message.id), request_span("", request.id)
+            span = self._span(f"forward {op}", span_id, parent, began)
             span.asked = [peer]
             _remember(self._forwarded, message.id, Noted(self._name, request.id, span))
 
@@ -273,13 +281,13 @@ class Observer:
             self._asked_of(request_span(self._name, message_id)).extend(nodes)
 
     def _asked_of(self, own_id: str) -> list[str]:
-        """The list of a span, which grows after the answer, too."""
+        """Return a span's list of contacted nodes, which can still grow after the response."""
         if own_id not in self._asked:
             _remember(self._asked, own_id, [])
         return self._asked[own_id]
 
     def _commits(self, began: Instant) -> Iterator[Noted]:
-        """One for each thing that was stored in this turn."""
+        """Yield a commit span for each recorded write of this turn."""
         for message_id in self._stored:
             parent = request_span(self._name, message_id)
             yield self._commit(self._name, message_id, parent, began)
@@ -288,8 +296,8 @@ class Observer:
                 yield self._commit(coordinator, message_id, span.id, began)
 
     def _commit(self, coordinator: str, message_id: int, parent: str, began: Instant) -> Noted:
-        own_id = part_span(coordinator, message_id, self._name, "commit")
-        span = self._span("commit", own_id, parent, began)
+        span_id = part_span(coordinator, message_id, self._name, "commit")
+        span = self._span("commit", span_id, parent, began)
         span.kind = SpanKind.INTERNAL
         return Noted(coordinator, message_id, span)
 
@@ -314,7 +322,7 @@ def _of_key(key: bytes) -> dict[str, Value]:
 
 
 def _about(message: _Asking) -> dict[str, Value]:
-    """The key, or how many requests share the message."""
+    """Return a message's span attributes: its key, or the number of requests in a batch."""
     if isinstance(message, ReplicaPuts):
         return {"kvctl.requests": len(message.puts)}
     if isinstance(message, ReplicaGets):

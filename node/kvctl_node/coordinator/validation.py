@@ -1,6 +1,6 @@
-"""What is wrong with a request before anything is done about it, in one place.
+"""Validation and backpressure for incoming requests.
 
-A failure from here is definite: nothing was stored.
+These checks run before any work is done, so their failures are definite: nothing was stored.
 """
 
 from __future__ import annotations
@@ -24,24 +24,24 @@ AnyRequest = ClientPut | ClientGet | ClientScan
 
 
 class RequestChecks:
-    """The reason to refuse a request, or None: by load, limits, clock and quorum."""
+    """The checks for overload, size limits, clock skew and quorum options."""
 
     def __init__(self, here: CoordinatingNode, in_flight: RequestsInFlight) -> None:
         self._here = here
         self._in_flight = in_flight
         self._least = int(min(Level)) if here.ring.centers else 0
-        """Of R and W: levels make sense only with several data centers."""
+        """The lowest valid R or W. Negative values are levels and need multiple data centers."""
 
     def refusal(self, request: AnyRequest, now: Instant) -> Failed | None:
-        """Check a put, a get, or one page of a scan. HOT PATH."""
+        """Return the failure with which to reject `request`, or None to admit it. HOT PATH."""
         here, limits = self._here, self._here.limits
         if self._in_flight.unanswered >= self._in_flight.unanswered_max:
             return _overloaded(request, here.name, self._in_flight.unanswered)
-        if type(request) is ClientPut:  # `isinstance` takes several times as long with a struct
-            letter, wanted = "W", request.w
+        if type(request) is ClientPut:  # `isinstance` is several times slower on a struct.
+            letter, requested = "W", request.w
             if request.kind not in _PUT_KINDS:
                 return _invalid(request, f"unknown put kind {request.kind}")
-            # What is restored is all versions of a key together.
+            # A restore carries all versions of a key, so the record limit applies.
             is_record = request.kind == _RESTORE
             bytes_max = limits.record_bytes_max if is_record else limits.value_bytes_max
             if request.value is not None and len(request.value) > bytes_max:
@@ -49,7 +49,7 @@ class RequestChecks:
             if request.started_ms - now.wall_ms > here.timing.clock_skew_ms:
                 return _too_early(request, now)
         else:
-            letter, wanted = "R", request.r
+            letter, requested = "R", request.r
             if type(request) is ClientGet and request.repair not in _REPAIR_MODES:
                 return _invalid(request, f"unknown read repair mode {request.repair}")
         if now.wall_ms > request.deadline_ms:
@@ -60,8 +60,8 @@ class RequestChecks:
             if request.mode not in _MODES:
                 return _invalid(request, f"unknown quorum mode {request.mode}")
         n = here.quorum.n
-        if not self._least <= wanted <= n:
-            return _invalid(request, f"{letter} must be between 1 and N={n}, not {wanted}")
+        if not self._least <= requested <= n:
+            return _invalid(request, f"{letter} must be between 1 and N={n}, not {requested}")
         return None
 
 
@@ -79,8 +79,11 @@ def _invalid(request: AnyRequest, message: str) -> Failed:
 
 
 def too_late(request: AnyRequest, now: Instant) -> Failed:
-    """After the deadline nobody waits for the answer, and a retry may be under way. Acting now
-    could undo newer writes."""
+    """Return the failure for a request that arrived after its deadline.
+
+    The client has stopped waiting and may have retried, so applying the request could undo newer
+    writes.
+    """
     late_ms = now.wall_ms - request.deadline_ms
     return Failed(
         request.id,
@@ -92,8 +95,10 @@ def too_late(request: AnyRequest, now: Instant) -> Failed:
 
 
 def _too_early(request: ClientPut, now: Instant) -> Failed:
-    """If the client's clock is ahead, the request could be carried out long after the client gave
-    up."""
+    """Return the failure for a put whose client clock is too far ahead.
+
+    Such a put could be applied long after the client has given up on it.
+    """
     ahead_ms = request.started_ms - now.wall_ms
     return Failed(
         request.id,
