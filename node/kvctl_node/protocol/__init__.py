@@ -1,34 +1,35 @@
-"""What travels between processes: message types and their framing (`codec`).
+"""The messages exchanged between processes, and their framing (`codec`).
 
-Between nodes, by the file that has them. `peer_frames` is what only nodes decode.
+Messages between nodes are listed below by module. `peer_frames` has the decoders that only nodes
+need.
 
-    who asks                  with                          and is answered by
+    sender                    request                       response
     `peer_messages`
-      a put's coordinator     ReplicaPut, ReplicaPuts       ReplicaPutAck, ReplicaPutReport
-        in another center     RelayedPut                    the same, from each owner there
-      a get's coordinator     ReplicaGet, ReplicaGets       ReplicaSame, ReplicaGetReply
-      a scan's coordinator    ReplicaScan                   ReplicaScanReply
-      who holds no copy       Forward                       ForwardReply
-        any of these                                        ReplicaRefused: not done, for certain
+      put coordinator         ReplicaPut, ReplicaPuts       ReplicaPutAck, ReplicaPutReport
+        to a remote DC        RelayedPut                    the same, from each replica there
+      get coordinator         ReplicaGet, ReplicaGets       ReplicaSame, ReplicaGetReply
+      scan coordinator        ReplicaScan                   ReplicaScanReply
+      non-replica node        Forward                       ForwardReply
+        any of the above                                    ReplicaRefused (a definite failure)
       every member            Ping                          PingAck
                               GossipDigest                  GossipReply, then GossipDeltas
     `repair_messages`
-      who keeps a hint        HandoffPut                    HandoffAck
-      who holds a stray copy  HomeCopies                    HomeHeld
-      an owner that compares  MerkleQuery, MerkleKeys       MerkleReply, MerkleKeysReply
+      hint holder             HandoffPut                    HandoffAck
+      cleanup                 HomeCopies                    HomeHeld
+      anti-entropy            MerkleQuery, MerkleKeys       MerkleReply, MerkleKeysReply
                               RepairKeys                    RepairKeysReply
-      a key's first owner     ReapQuestion, ReapOrder       ReapAnswer, ReapDone
-      an old disk             ScreenQuestion                ScreenAnswer
-    `map_messages`
+      key's first primary     ReapQuestion, ReapOrder       ReapAnswer, ReapDone
+      node with stale disk    ScreenQuestion                ScreenAnswer
+    `consensus_messages`
       every member            MapStatus                     MapStatus, MapNews
-      who proposes a map      MapPrepare, MapAccept         MapPromise, MapAccepted, MapOutbid
+      Paxos proposer          MapPrepare, MapAccept         MapPromise, MapAccepted, MapOutbid
 
-Between clients and nodes: `client_messages`. What people and tools learn from a node is one typed
-contract, which kvctl decodes and never spells by hand:
+Messages between clients and nodes are in `client_messages`. Everything else that a node reports is
+also typed, and kvctl decodes it with these same types:
 
-* `status`: a node's snapshot of itself.
-* `admin_messages`: operators' commands, each with the types of its arguments and its answer.
-* `events`: what happened, one line each.
-* `trace_messages`: what was done for a single request, and when; `otlp` writes such things down.
-* `link_fault`, `machine_fault`: faults of the network and of the machine, injected on purpose.
+* `status`: a node's status snapshot.
+* `admin_messages`: admin commands, with their argument and result types.
+* `events`, `event_clock`: event log entries and the vector clock that orders them.
+* `trace_messages`, `otlp`: request tracing and its export format.
+* `link_fault`, `host_fault`: injected network and host faults.
 """

@@ -1,13 +1,12 @@
-"""Operators' commands to one node, and its answers.
+"""Admin commands that operators send to a node, and their responses.
 
-An `AdminCommand` ties three things together: the name that travels in `ClientAdmin`, the Struct of
-its arguments and the Struct of its answer. The node registers a handler for the command
-(`kvctl_node.ports.admin_commands`), kvctl asks it (`kvctl.cluster.monitoring.admin_client`), and
-the types of both are checked against the same line below.
+An `AdminCommand` binds the name sent in `ClientAdmin` to an argument type and a response type. The
+node registers a handler for the command (`kvctl_node.ports.admin_commands`) and kvctl invokes it
+(`kvctl.cluster.monitoring.admin_client`), so both sides are type-checked against one definition.
 
-On the wire arguments and answers are maps by field name. Fields may be added with a default, as for
-`kvctl_node.protocol.status`. No command blocks the node: long work is started, and followed by
-asking again.
+On the wire, arguments and responses are maps keyed by field name. New fields can be added if they
+have a default, as in `kvctl_node.protocol.status`. Commands never block the node: a command starts
+long-running work, and the caller polls for progress.
 """
 
 from __future__ import annotations
@@ -26,14 +25,14 @@ Count = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class AdminCommand(NamedTuple, Generic[Arguments, Answer]):
-    """A command's name, what it takes and what it answers."""
+    """The definition of an admin command: its name, argument type and response type."""
 
     name: str
     arguments: type[Arguments]
     answer: type[Answer]
 
     def read_answer(self, said: dict[str, Any]) -> Answer:
-        """An answer as it came. Raises `ProtocolError` if it is malformed."""
+        """Convert a raw response to the response type. Raises `ProtocolError` if malformed."""
         try:
             return msgspec.convert(said, self.answer, builtin_types=(bytes,))
         except msgspec.ValidationError as error:
@@ -41,14 +40,14 @@ class AdminCommand(NamedTuple, Generic[Arguments, Answer]):
 
 
 class NoArguments(msgspec.Struct, frozen=True):
-    """For commands that only ask."""
+    """The argument type of commands that take no arguments."""
 
 
 # ------------------------------------------------------------------ hints
 
 
 class HoldHints(msgspec.Struct, frozen=True):
-    """Stop all deliveries, or let them go on."""
+    """Arguments for pausing hint delivery, or for resuming it if `held` is false."""
 
     held: bool = True
 
@@ -73,48 +72,48 @@ class HintQueueRow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HintsAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """All queues that hold something."""
+    """A node's non-empty hint queues."""
 
     queues: tuple[HintQueueRow, ...] = ()
     dropped: int = 0
-    """Hints that were given up since the node started; repair does their work."""
+    """Number of hints dropped since the node started. Anti-entropy repairs those writes."""
 
 
-# ------------------------------------------------------------------ comparisons of Merkle trees
+# ------------------------------------------------------------------ anti-entropy
 
 
 class RepairRequest(msgspec.Struct, frozen=True):
-    """Compare with these peers and merge what differs, both ways."""
+    """Arguments for starting a two-way anti-entropy repair with some peers."""
 
     peers: tuple[str, ...] | None = None
-    """None: all that share a partition."""
+    """The peers to repair with, or None for all that share a token range with this node."""
 
 
 class RepairStarted(msgspec.Struct, frozen=True):
-    """Peer → session, to be asked for with `REPAIR_STATUS`."""
+    """The session ID of the repair started with each peer, for polling with `REPAIR_STATUS`."""
 
     sessions: dict[str, int]
 
 
 class CompareRequest(msgspec.Struct, frozen=True):
-    """Compare with one peer and change nothing."""
+    """Arguments for comparing Merkle trees with one peer without repairing anything."""
 
     peer: str
     partition: Count | None = None
-    """None: all that both own."""
+    """The token range to compare, or None for all shared ranges."""
 
 
 class CompareStarted(msgspec.Struct, frozen=True):
-    """The session, to be asked for with `REPAIR_STATUS`."""
+    """The session ID of a read-only exchange, for polling with `REPAIR_STATUS`."""
 
     session: int
 
 
 class SessionsRequest(msgspec.Struct, frozen=True):
-    """Which comparisons to tell of."""
+    """Arguments that select the anti-entropy sessions to report."""
 
     sessions: tuple[int, ...] | None = None
-    """None: with each peer the one that was started last."""
+    """The session IDs, or None for the most recent session with each peer."""
 
 
 class ComparisonRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -151,228 +150,234 @@ class ComparisonRow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ComparisonsAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """The comparisons that were asked for, as far as the node still knows them."""
+    """The status of the requested anti-entropy exchanges that the node still remembers."""
 
     pairs: tuple[ComparisonRow, ...] = ()
     rebuilding: str = ""
-    """Why the node's data is being rebuilt; "" if it is not."""
+    """The reason why the node is rebuilding, or "" if it is not."""
 
 
 class RootsAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """A pair has converged when each names the same root for the other."""
+    """A node's Merkle root for each peer. Two nodes have converged when their roots match."""
 
     roots: dict[str, str | None]
-    """Peer → hash of the tree shared with it; None while that is being built or is damaged."""
+    """The root hash of the tree shared with each peer, or None if it is incomplete or corrupt."""
     rebuilding: str = ""
 
 
 class HashesRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """One level of the tree that is shared with a peer, below some parents."""
+    """Arguments for reading the child hashes of some nodes in the tree shared with a peer."""
 
     peer: str
     level: int
-    """0 to 3, as `MerkleLevel` counts them."""
+    """The tree level, from 0 to 3, as numbered by `MerkleLevel`."""
     parents: tuple[int, ...] = ()
 
 
 class HashesAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """The children of the parents asked for."""
+    """The children of the requested Merkle tree nodes, and their hashes."""
 
     ready: bool
-    """False while the tree is being built; then there is nothing else."""
+    """False while the tree is being built, in which case the other fields are empty."""
     children: tuple[int, ...] = ()
     hashes: str = ""
-    """32 hex digits for each child, in order."""
+    """The concatenated hashes of `children`, 32 hex digits each."""
 
 
 class KeysRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """What a node holds in a leaf of the tree that is shared with a peer."""
+    """Arguments for listing the keys in one leaf of the Merkle tree shared with a peer."""
 
     peer: str
     leaf: Count
     start: bytes = b""
-    """The first key wanted."""
+    """The key at which to start listing."""
 
 
 class KeyRow(msgspec.Struct, frozen=True, kw_only=True):
-    """A key and which versions of it a node holds."""
+    """A key and the versions of it that a node holds."""
 
     key: bytes
     digest: str
-    """Hash of the object, hex."""
+    """The object's hash in hexadecimal."""
     clock: tuple[tuple[str, int], ...] = ()
-    """The version vector, as people see it."""
+    """The version vector in display form, with one entry per node."""
     dots: tuple[tuple[str, int], ...] = ()
-    """One for each sibling."""
+    """The dot of each sibling."""
 
 
 class KeysAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """A page of keys."""
+    """One page of the keys in a Merkle tree leaf."""
 
     keys: tuple[KeyRow, ...] = ()
     next: bytes | None = None
-    """Where to go on; None at the end."""
+    """The start of the next page, or None after the last page."""
 
 
 # ------------------------------------------------------------------ operations, faults, members
 
 
 class OperationsRequest(msgspec.Struct, frozen=True):
-    """Go on tracing operations, and tell of those after a number."""
+    """Arguments for fetching the operations after row `after` and renewing the sampling lease."""
 
     after: int = 0
 
 
 class OperationRow(msgspec.Struct, frozen=True):
-    """A request and its outcome."""
+    """A sampled request and its outcome."""
 
     at_ms: int
-    """Wall-clock time of the answer."""
+    """Wall-clock time of the response."""
     op: str
     """`put`, `get` or `del`."""
     key: str
-    """Its beginning, if it is long."""
+    """The key, truncated if it is long."""
     coordinator: str = ""
-    """"": the node that tells it."""
+    """The coordinator, or "" if it is the reporting node."""
     answered: tuple[str, ...] = ()
-    """Nodes that had answered in favour by then."""
+    """The nodes that had acknowledged when the response was sent."""
     hinted: dict[str, str] = {}
-    """Holder of a hint → the primary it stands for."""
+    """Maps each fallback that stores a hint to the primary that it replaces."""
     outcome: str = "ok"
-    """`ok`, `degraded`, `not found`, `conflict`, or the kind of the failure."""
+    """`ok`, `degraded`, `not found`, `conflict`, or the failure kind."""
     took_ms: float = 0.0
     asked: tuple[str, ...] = ()
-    """Nodes that it was sent to; () in a client's report, because clients do not know."""
+    """The nodes that the request was sent to. Empty in rows that a client reports."""
     partition: int = -1
-    """-1: not known."""
+    """The key's token range, or -1 if it is unknown."""
     missing: tuple[str, ...] = ()
-    """Primaries that were away and had nobody to stand in."""
+    """The unreachable primaries that had no fallback."""
     number: int = 0
-    """Counts on while the node lives."""
+    """The row's sequence number, which increases until the node restarts."""
 
 
 class OperationsAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """Operations, oldest first; a sample of them, if they are many."""
+    """A node's recent operations, oldest first. They are sampled under heavy load."""
 
     operations: tuple[OperationRow, ...] = ()
     last: int = 0
-    """The highest number given so far."""
+    """The highest row number assigned so far."""
     answered: int = 0
-    """Operations answered while somebody watched, kept or not."""
+    """The number of operations answered during sampling, including those not sampled."""
 
 
 class LiftRequest(msgspec.Struct, frozen=True):
-    """Lift one fault."""
+    """Arguments for removing an injected network fault."""
 
     id: str = ""
-    """"": all."""
+    """The fault's ID, or "" to remove all faults."""
 
 
 class FaultsAnswer(msgspec.Struct, frozen=True):
-    """Faults as far as they concern the node, with its hits."""
+    """The active network faults that involve a node, with that node's hit counts."""
 
     faults: tuple[LinkFault, ...] = ()
 
 
 class LiftedAnswer(msgspec.Struct, frozen=True):
-    """The faults that were in force until now."""
+    """The network faults that a command removed."""
 
     lifted: tuple[LinkFault, ...] = ()
 
 
 class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """What a node knows of the map of members and owners, and what it has done for it."""
+    """A node's view of the topology, and its progress on the current membership change."""
 
     epoch: int
     phase: str
     pending: bool
-    """The map wants something that is not done yet."""
+    """Whether the topology has an unfinished change."""
     uuid: str
-    """The disk by which the node is known itself."""
+    """The UUID under which the topology identifies this node's disk."""
     members: dict[str, str]
-    """Member → its disk."""
+    """The disk UUID of each member."""
     standing: dict[str, str] = {}
-    """Member → `voter`, `joining` or `leaving`."""
+    """The role of each member: `voter`, `joining` or `leaving`."""
     lost: tuple[str, ...] = ()
-    """Members whose disk never returns."""
+    """The members that are marked as permanently lost."""
     waits: tuple[str, ...] = ()
-    """Why the next map is not proposed yet, as far as this node has asked around; the one that
-    drives the change has."""
+    """The reasons why the next topology has not been proposed yet.
+
+    The list is based on the progress reports that this node has collected, so it is complete only
+    on the node that drives the change.
+    """
     gaining: int = 0
-    """Partitions of which this node is still being given copies."""
+    """Number of token ranges that are still being streamed to this node."""
     gained: int = 0
-    """Partitions that the present map gives it, those included."""
+    """Number of token ranges that the change adds to this node, including `gaining`."""
     owned: int = 0
-    """Partitions that it answers reads for."""
+    """Number of token ranges for which this node serves reads."""
     keys: int = 0
-    """Keys it holds in these, an estimate."""
+    """Estimated number of keys in the `owned` ranges."""
     bytes: int = 0
-    """What they take on its disk and in memory."""
+    """Estimated size of those keys on disk and in memory."""
     since_ms: int = 0
-    """How long it has known this map."""
+    """Time since the node learned this topology."""
     clean: bool = True
-    """It holds no copy that belongs elsewhere."""
+    """Whether the node holds no records that belong to other nodes."""
     in_doubt: bool = False
-    """Its disk is new or old, and it still asks the others for the newest map."""
+    """Whether the node has a new or stale disk and is still fetching the newest topology."""
     removed: bool = False
-    """Its disk is refused for good."""
+    """Whether the node's disk has been permanently removed from the cluster."""
     may_stop: bool = False
-    """It was removed, and enough of the others know."""
+    """Whether the node has been removed and enough members know it for the node to stop."""
     lacking: tuple[int, ...] = ()
-    """Which partitions `gaining` counts."""
+    """The token ranges counted in `gaining`."""
     arrived: int = 0
-    """Keys that it holds in these."""
+    """Number of keys that the node holds so far in the `lacking` ranges."""
     capacities: dict[str, float] = {}
-    """Member → its capacity. A change sets it with its last step."""
+    """The capacity of each member. A change updates it in its final step."""
     voting: bool = False
-    """Whether it was asked for a next map, or has accepted one, that is not decided yet."""
+    """Whether the node has been asked to propose, or has accepted, an undecided topology."""
 
 
 class NewMember(msgspec.Struct, frozen=True, kw_only=True):
-    """A server that is to join."""
+    """A node to add to the cluster."""
 
     name: str
     uuid: str = ""
-    """Its disk, as it says itself (`ChangesAnswer.uuid`); a plan does without."""
+    """The disk UUID that the node reports (`ChangesAnswer.uuid`). Optional when only planning."""
     capacity: float = 1.0
     zone: str = ""
     center: str = ""
-    """Its data center, where there are several."""
+    """The node's data center, if the cluster has more than one."""
     host: str = "127.0.0.1"
     ports: tuple[int, int, int] = (0, 0, 0)
-    """Client, peer and event port."""
+    """The client, peer and event ports."""
 
 
 ASK_AGAIN: Final = "ask again."
-"""The hint of a refusal that is over in a moment."""
+"""The hint that marks a rejection as transient."""
 
 
 class ChangeRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Other members, or other capacities. What is asked for together is one change."""
+    """Arguments for adding, removing or resizing members, applied as a single change."""
 
     capacities: dict[str, float] = {}
-    """Member → its new capacity."""
+    """The new capacity of each member to resize."""
     add: tuple[NewMember, ...] = ()
     remove: tuple[str, ...] = ()
     gives_up: bool = False
-    """For a plan only: the disks of those in `remove` will be declared lost before it begins."""
+    """Whether to plan as if the nodes in `remove` were already marked as lost. Planning only."""
     commit: str | None = None
-    """The version of the plan to be begun; None: only plan."""
+    """The version of the plan to start, or None to only compute a plan."""
 
 
 class LostRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """The disks of these members never return."""
+    """Arguments for marking members as permanently lost."""
 
     names: tuple[str, ...]
     force_from: int | None = None
-    """The epoch of the newest map that is left. Then nobody votes: the members that are left are
-    too few. Only for members that were ended for good, or whose disks were wiped."""
+    """The epoch of the newest surviving topology, to force the change without a vote.
+
+    Forcing is needed when too few members remain for a majority. Use it only for members that are
+    permanently stopped or whose disks were wiped.
+    """
     new_disks: dict[str, str] = {}
-    """With `force_from`: members that stay on another disk than the map lists, and its uuid."""
+    """With `force_from`, the new disk UUID of each remaining member whose disk was replaced."""
 
 
 class AutoscaleNote(msgspec.Struct, frozen=True, kw_only=True):
-    """A decision of autoscaling, or a wish that was not carried out, to be kept as an event."""
+    """An autoscaling decision to record as an event, whether or not it was carried out."""
 
     action: str
     """`out`, `in` or `stay`."""
@@ -391,30 +396,30 @@ class ShareChange(msgspec.Struct, frozen=True):
 
 
 class PlanAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """What a change would move. Keys and bytes are estimates."""
+    """The plan for a membership change. The key and byte counts are estimates."""
 
     version: str
-    """Names the plan for `ChangeRequest.commit`."""
+    """The plan's identifier, to pass as `ChangeRequest.commit`."""
     epoch: int
     moves: int
-    """Replicas of partitions that get another owner."""
+    """Number of range replicas that move to another node."""
     keys: int
     bytes: int
     shares: dict[str, ShareChange]
     alters: bool = True
-    """False if the cluster is like that already. Then nothing begins."""
+    """False if the cluster already matches the request, in which case no change starts."""
     quorum: tuple[int, int, int] | None = None
-    """N, R and W in the end; None: as they are."""
+    """N, R and W after the change, or None if they stay the same."""
 
 
-# ------------------------------------------------------------------ the commands
+# ------------------------------------------------------------------ commands
 
 GOSSIP = AdminCommand("gossip", NoArguments, dict[str, MemberBelief])
-"""The node's row of the belief matrix, by member."""
+"""Return the node's view of each member's liveness."""
 HINTS = AdminCommand("hints", NoArguments, HintsAnswer)
 HINTS_HOLD = AdminCommand("hints_hold", HoldHints, HintsAnswer)
 HANDOFF = AdminCommand("handoff", NoArguments, HintsAnswer)
-"""Push hints now instead of at the next interval."""
+"""Start delivering hints now instead of at the next interval."""
 REPAIR = AdminCommand("repair", RepairRequest, RepairStarted)
 MERKLE = AdminCommand("merkle", CompareRequest, CompareStarted)
 REPAIR_STATUS = AdminCommand("repair_status", SessionsRequest, ComparisonsAnswer)
@@ -426,11 +431,11 @@ FAULTS = AdminCommand("faults", NoArguments, FaultsAnswer)
 FAULT_SET = AdminCommand("fault_set", LinkFault, FaultsAnswer)
 FAULT_LIFT = AdminCommand("fault_lift", LiftRequest, LiftedAnswer)
 AUTOSCALED = AdminCommand("autoscaled", AutoscaleNote, AutoscaleNote)
-"""Record a decision of `kvctl autoscale`; the answer repeats it."""
+"""Record a decision of `kvctl autoscale`. The response echoes the arguments."""
 CHANGES = AdminCommand("changes", NoArguments, ChangesAnswer)
 CHANGE = AdminCommand("change", ChangeRequest, PlanAnswer)
-"""Plan a change of the members, or begin one that was planned."""
+"""Plan a membership change, or start a planned one."""
 CANCEL = AdminCommand("cancel", NoArguments, ChangesAnswer)
-"""Take a change back, as long as reads have not gone over to the new owners."""
+"""Roll back a membership change, provided that reads have not switched to the new replicas."""
 LOST = AdminCommand("lost", LostRequest, ChangesAnswer)
-"""Have the members agree that disks never return."""
+"""Mark members as permanently lost through consensus."""

@@ -1,6 +1,6 @@
-"""What clients and nodes say to each other: requests in, replies out, on the client socket.
+"""The requests and replies exchanged between clients and nodes on the client socket.
 
-`peer_messages` has the rules for all messages.
+See `peer_messages` for the conventions that apply to all messages.
 """
 
 from __future__ import annotations
@@ -13,30 +13,32 @@ import msgspec
 from kvctl_node.protocol.status import NodeSnapshot
 
 MESSAGES_PER_FRAME_MAX: Final = 1 << 16
-"""Senders split longer lists; receivers refuse them."""
+"""Maximum number of messages in a frame. Senders split longer lists, and receivers reject them."""
 
 
 class PutKind(IntEnum):
-    """What a put supersedes."""
+    """The versions that a put supersedes."""
 
     OVERWRITE = 0
-    """Whatever a read quorum holds at the moment."""
+    """The versions that a read quorum currently holds."""
     CONTEXT = 1
-    """Exactly what the given causal context covers."""
+    """Exactly the versions that the given causal context covers."""
     BLIND = 2
-    """Nothing: whatever is there stays as siblings."""
+    """None. Existing versions remain as siblings."""
     RESTORE = 3
-    """What the given context covers. The value is what a backup had of the key, encoded, with its
-    versions and their clock: see `kvctl_node.causality.restore`."""
+    """The versions that the given context covers, replaced by versions from a backup.
+
+    The value is an encoded `BackupObject` (see `kvctl_node.causality.restore`).
+    """
 
 
 class RepairMode(IntEnum):
-    """When a get mends replicas that differ."""
+    """The point at which a get runs read repair."""
 
     ASYNC = 0
-    """After the answer."""
+    """After the response."""
     BLOCKING = 1
-    """Before it, so that reads are monotonic."""
+    """Before the response, which makes reads monotonic."""
 
 
 # ---------------------------------------------------------------- client → node
@@ -272,6 +274,6 @@ class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):
 ClientReply = (
     PutDone | GetDone | ScanDone | Description | StatusDone | QuorumSet | Failed | AdminDone
 )
-"""What one request comes to."""
+"""The reply to a single request."""
 ReplyMessage = ClientReply | PutsDone
-"""What a node sends: the reply to one request, or to several."""
+"""A message from a node to a client: the reply to one request, or a combined reply."""

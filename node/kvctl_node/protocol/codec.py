@@ -1,23 +1,24 @@
-"""Frames: lists of messages as bytes, and back.
+"""Encoding and decoding of frames, which are lists of messages.
 
 A frame is one ZeroMQ message:
 
-    +---------+------------------------------------------------------------+
-    | version | msgpack: [sender, ring_epoch, [message, ...], clock] (peers)|
-    | 1 byte  |          [message, ...]                             (clients)|
-    +---------+------------------------------------------------------------+
+    +---------+--------------------------------------------------------------+
+    | version | msgpack: [sender, ring_epoch, [message, ...], clock] (peers) |
+    | 1 byte  |          [message, ...]                            (clients) |
+    +---------+--------------------------------------------------------------+
 
-and a message is a msgpack array headed by its integer tag (see `peer_messages`). One call of a
-typed msgspec decoder decodes and validates a whole frame; nothing past it handles unchecked types.
+Each message is a msgpack array that starts with an integer tag (see `peer_messages`). A single call
+to a typed msgspec decoder decodes and validates an entire frame, so no later code handles unchecked
+types.
 
-Bytes that are not a valid frame raise `MalformedFrameError`, whose `reason` is a word for counting.
-Decoding hostile input takes no more memory than the input itself. Before it allocates, msgspec
-compares every announced length with the bytes that are left. Nesting ends at the interpreter's
-recursion limit (in C, as a `RecursionError`). The number of messages has a limit of its own, since
-the smallest takes three bytes.
+Invalid input raises `MalformedFrameError`, whose `reason` is a label for metrics. Decoding hostile
+input takes no more memory than the input itself, because msgspec checks every declared length
+against the remaining bytes before it allocates. Nesting is bounded by the interpreter's recursion
+limit, which raises `RecursionError` from C. The number of messages has a separate limit, because
+the smallest message takes only three bytes.
 
-Encoders and decoders are made once: building one costs more than a frame. Those that only nodes
-need are in `peer_frames`.
+Encoders and decoders are created once, because building one costs more than processing a frame. The
+decoders that only nodes need are in `peer_frames`.
 """
 
 from __future__ import annotations
@@ -42,11 +43,11 @@ if TYPE_CHECKING:
 PROTOCOL_VERSION = 5
 
 REASONS = ("empty", "version", "oversized", "truncated", "unknown_message", "malformed")
-"""Every `MalformedFrameError.reason`."""
+"""All possible values of `MalformedFrameError.reason`."""
 
 _VERSION_BYTE = bytes([PROTOCOL_VERSION])
 _COPY_BELOW_BYTES = 4096
-"""Dropping the version byte by copying beats making a memoryview up to about this size."""
+"""Below about this size, copying a frame to strip its version byte is faster than a memoryview."""
 
 _Frame = TypeVar("_Frame")
 _Replies = Annotated[list[ReplyMessage], msgspec.Meta(max_length=MESSAGES_PER_FRAME_MAX)]
@@ -56,7 +57,7 @@ _replies_decoder: msgspec.msgpack.Decoder[list[ReplyMessage]] = msgspec.msgpack.
 
 
 class MalformedFrameError(ProtocolError):
-    """Bytes that are not a frame; `reason` is one of `REASONS`."""
+    """The input is not a valid frame. `reason` is one of `REASONS`."""
 
     kind = "protocol"
 
@@ -66,31 +67,32 @@ class MalformedFrameError(ProtocolError):
 
 
 def encode_frame(frame: PeerFrame | list[ClientRequest] | list[ReplyMessage]) -> bytes:
-    """What a node tells another, a client asks, or a node answers it; at most
-    `MESSAGES_PER_FRAME_MAX` messages."""
+    """Encode a peer, request or reply frame of at most `MESSAGES_PER_FRAME_MAX` messages."""
     return _VERSION_BYTE + _encode(frame)
 
 
 def decode_replies(data: bytes) -> list[ReplyMessage]:
-    """A node's frame to a client. Raises `MalformedFrameError`."""
+    """Decode a frame that a node sent to a client. Raises `MalformedFrameError`."""
     return decode(_replies_decoder, data)
 
 
 def decode_each_reply(data: bytes) -> list[ClientReply]:
-    """As `decode_replies`, but with a reply of its own for each request."""
-    each: list[ClientReply] = []
+    """Decode a reply frame, expanding combined replies into one reply per request."""
+    replies: list[ClientReply] = []
     for message in decode_replies(data):
         if isinstance(message, PutsDone):
-            each += [msgspec.structs.replace(message.done, id=number) for number in message.ids]
+            replies += [
+                msgspec.structs.replace(message.done, id=request_id) for request_id in message.ids
+            ]
         else:
-            each.append(message)
-    return each
+            replies.append(message)
+    return replies
 
 
 def decode(
     decoder: msgspec.msgpack.Decoder[_Frame], data: bytes, bytes_max: int = FRAME_BYTES_MAX
 ) -> _Frame:
-    """Check size and version, then decode and validate everything after the version byte.
+    """Check a frame's size and version, then decode and validate its payload.
 
     Raises `MalformedFrameError`.
     """
@@ -108,7 +110,7 @@ def decode(
 
 
 def _wrong_version(data: bytes) -> MalformedFrameError:
-    """The error for a frame whose first byte is not ours."""
+    """Return the error for an empty frame or an unsupported protocol version."""
     if not data:
         return MalformedFrameError("empty", "frame is empty")
     return MalformedFrameError(
@@ -118,7 +120,7 @@ def _wrong_version(data: bytes) -> MalformedFrameError:
 
 
 def _malformed(error: Exception) -> MalformedFrameError:
-    """Sort msgspec's complaints into reasons. Only the wording tells some of them apart."""
+    """Convert a msgspec error to a `MalformedFrameError`, using its text to pick the reason."""
     text = str(error)
     if isinstance(error, msgspec.ValidationError):
         if text.startswith("Invalid value") and text.endswith("[0]`"):

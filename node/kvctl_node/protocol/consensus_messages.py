@@ -1,7 +1,8 @@
-"""Messages about the cluster map: its agreement, and how it spreads.
+"""Messages for reaching consensus on the topology (Paxos) and for propagating it.
 
-They are taken whatever map the sender has in force: that is how a node that is behind learns of a
-newer one. Maps travel as documents (`kvctl_node.topology.cluster_map`).
+These messages are accepted regardless of the sender's ring epoch, which lets a lagging node learn
+of a newer topology. Topologies are sent as encoded documents (see
+`kvctl_node.topology.cluster_map`).
 """
 
 from __future__ import annotations
@@ -9,31 +10,31 @@ from __future__ import annotations
 import msgspec
 
 Ballot = tuple[int, int, str]
-"""(round, random bits, proposer), compared in this order. No two attempts share one."""
+"""A unique Paxos ballot: (round, random bits, proposer), compared in that order."""
 
 
 class MapPrepare(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=110):
-    """Promise to accept nothing below this ballot for the map of this epoch."""
+    """Paxos phase 1a: a request to reject lower ballots for the topology of this epoch."""
 
     epoch: int
     previous_hash: bytes
-    """The map that it is to follow."""
+    """The hash of the topology that the proposed one follows."""
     ballot: Ballot
 
 
 class MapPromise(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=111):
-    """Promised; and this is what I have accepted already, if anything."""
+    """Paxos phase 1b: an acceptor's promise, with any proposal that it has already accepted."""
 
     epoch: int
     ballot: Ballot
     uuid: str
-    """The disk that keeps the promise."""
+    """The UUID of the disk that stores the promise."""
     accepted: Ballot | None = None
     document: bytes = b""
 
 
 class MapAccept(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=112):
-    """Accept this document as the map of this epoch."""
+    """Paxos phase 2a: a request to accept `document` as the topology of this epoch."""
 
     epoch: int
     previous_hash: bytes
@@ -42,7 +43,7 @@ class MapAccept(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=112)
 
 
 class MapAccepted(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=113):
-    """Accepted, and durable."""
+    """Paxos phase 2b: confirmation that the acceptor has durably accepted the proposal."""
 
     epoch: int
     ballot: Ballot
@@ -50,7 +51,7 @@ class MapAccepted(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=11
 
 
 class MapOutbid(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=114):
-    """Refused: I have promised a higher ballot to somebody."""
+    """A rejection from an acceptor that has already promised a higher ballot."""
 
     epoch: int
     ballot: Ballot
@@ -58,27 +59,27 @@ class MapOutbid(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=114)
 
 
 class MapNews(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=115):
-    """A map that was decided."""
+    """An announcement of a decided topology."""
 
     document: bytes
 
 
 class MapStatus(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=116):
-    """Which map the sender knows, and what it has done for the change in it."""
+    """The sender's newest known topology, and its progress on that topology's change."""
 
     uuid: str
     epoch: int
     hash: bytes
     in_doubt: bool
-    """It has not read the chain of maps to its end yet, and acts by none."""
+    """Whether the sender is still reading the topology log, and so has no active topology."""
     undecided: bool
-    """It has accepted a document for the next epoch."""
+    """Whether the sender has accepted a proposal for the next epoch."""
     whole: bool
-    """It holds all that it is to own."""
+    """Whether the sender has caught up on all ranges assigned to it."""
     drained: bool
-    """It has given away all that it has to, and keeps no hint."""
+    """Whether the sender has handed off all data that it must give up, and has no hints."""
     asks: int = 0
-    """The receiver is to answer with its own status and this number; 0: it is not."""
+    """If nonzero, the receiver replies with its own status and echoes this number in `answers`."""
     answers: int = 0
 
 

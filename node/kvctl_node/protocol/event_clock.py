@@ -1,26 +1,26 @@
-"""A trace clock: the vector clock of a node's events, which travels on every peer frame.
+"""The event clock: a vector clock over log events, attached to every peer frame.
 
-Every event is stamped with {node: number of its events known here}, the event itself included. An
-event may have caused another one if no entry of its clock is greater. If that holds in neither
-direction, the two are concurrent, whatever the wall clocks said. The dashboard draws its arrows
-from this, and the format is that of ShiViz: the own entry advances with every event, and with
-nothing else.
+Each event is stamped with the number of events known from each node, including the event itself. An
+event may have caused another if no entry in its clock is greater than the other's. If that holds in
+neither direction, the events are concurrent, regardless of their wall-clock times. The dashboard
+draws its causality arrows from these clocks. The format is that of ShiViz: a node's own entry
+advances with each of its events and at no other time.
 
     n1  hint_stored {n1: 5, n2: 3} ──frame──▶ n2  hint_taken {n1: 5, n2: 4}
 
-This is not the causality of the data: versions have clocks of their own (`causal_context`), of
-writes, and no decision is ever taken by a trace clock. So it may be bounded more simply:
+This clock is unrelated to the causality of stored versions (`kvctl_node.causality.causal_context`).
+No protocol decision depends on it, so simple bounds suffice:
 
-* a frame carries the own entry and the `FRAME_ENTRIES_MAX - 1` others that changed last. In larger
-  clusters an arrow from a node that has long told nothing can be missing; none is ever false;
-* at most `ENTRIES_MAX` nodes are remembered, those that changed last.
+* A frame carries the sender's entry and the `FRAME_ENTRIES_MAX - 1` most recently changed others.
+  In larger clusters, an arrow from a long-idle node can be missing, but no arrow is ever wrong.
+* A node remembers only the `ENTRIES_MAX` most recently changed entries.
 
-It costs almost nothing while there are no events. The clock is encoded when it changes, and a
-receiver skips bytes that are equal to the last ones from that sender.
+The clock costs almost nothing while there are no events. It is encoded only when it changes, and a
+receiver skips a clock that is identical to the sender's previous one.
 
-A node's count starts at (generation - 1) * 2**20: it is not durable, and an event of a later life
-must not look like one of an earlier. Source: Mattern, "Virtual Time and Global States of
-Distributed Systems", 1989; Fidge 1988.
+A node's counter is not durable, so it starts at (generation - 1) * 2**20 to keep the events of
+different generations apart. Sources: Mattern, "Virtual Time and Global States of Distributed
+Systems", 1989; Fidge 1988.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ import msgspec
 from kvctl_node.errors import ProtocolError
 
 FRAME_ENTRIES_MAX = 16
-"""Some 130 bytes a frame in the largest clusters, and 30 among five nodes."""
+"""Maximum entries per frame: about 130 bytes in the largest clusters, and 30 with five nodes."""
 ENTRIES_MAX = 512
-"""Twice the largest cluster: nodes that have left are forgotten some time."""
+"""Maximum entries in memory: twice the largest cluster, so departed nodes eventually age out."""
 ENCODED_BYTES_MAX = 2048
 EVENTS_PER_LIFE = 1 << 20
 
@@ -44,21 +44,21 @@ _decoder = msgspec.msgpack.Decoder(dict[str, Annotated[int, msgspec.Meta(ge=0)]]
 
 
 class TraceClock:
-    """The clock of one node. Nameless, as in a node that is being made, it counts nothing."""
+    """A node's vector clock of events. A clock without a node name never advances."""
 
     def __init__(self, name: str = "", *, generation: int = 1) -> None:
         self.name = name
-        # The latest changed last, so that what a frame has no room for is what changed long ago.
+        # Entries are ordered by last change, so a full frame omits the least recently changed.
         self._counters: dict[str, int] = {}
         if name:
             self._counters[name] = (generation - 1) * EVENTS_PER_LIFE
         self.encoded = self._as_carried()
-        """The clock as a frame carries it."""
+        """The encoded clock, ready to attach to a frame."""
         self._last_of: dict[str, bytes] = {}
-        """Sender → the bytes merged last."""
+        """The encoded clock most recently merged from each sender."""
 
     def advance(self) -> dict[str, int]:
-        """An event happens: its stamp."""
+        """Count a local event and return its vector timestamp."""
         if self.name:
             self._counters[self.name] += 1
             self.encoded = self._as_carried()
@@ -72,9 +72,9 @@ class TraceClock:
         return _encode(carried) if carried else b""
 
     def merge(self, sender: str, encoded: bytes) -> None:
-        """A frame came: its sender's events up to now came before whatever happens next here.
+        """Merge a peer frame's clock, so that later local events follow the sender's events.
 
-        Raises `ProtocolError` on bytes that are no clock.
+        Raises `ProtocolError` if `encoded` is not a valid clock.
         """
         if not encoded or self._last_of.get(sender) == encoded:
             return
@@ -93,14 +93,14 @@ class TraceClock:
             del self._last_of[next(iter(self._last_of))]
 
     def check_invariants(self) -> None:
-        """Assert that the own entry is there and all bounds are kept."""
+        """Assert that the node's own entry exists and that all size limits hold."""
         assert not self.name or self.name in self._counters
         assert len(self._counters) <= ENTRIES_MAX
         assert len(self.encoded) <= ENCODED_BYTES_MAX
 
 
 def decode_trace_clock(encoded: bytes) -> dict[str, int]:
-    """{node: events}. Raises `ProtocolError` on bytes that are no clock, or one over the bounds."""
+    """Decode a clock to per-node event counts. Raises `ProtocolError` if invalid or too large."""
     if len(encoded) > ENCODED_BYTES_MAX:
         raise ProtocolError(
             f"trace clock is too large: {len(encoded)} bytes (the limit is {ENCODED_BYTES_MAX})"

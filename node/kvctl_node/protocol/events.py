@@ -1,13 +1,14 @@
-"""Events: what happened inside a node, one JSON line each, in its file and on its event socket.
+"""Node events, written as JSON lines to the node's event log and event socket.
 
     {"at": 1763878461123, "node": "n1", "generation": 4, "seq": 17, "kind": "hint_stored",
      "clock": {"n1": 17, "n3": 9}, "target": "n3", "count": 2, "queued": 2}
 
-The first six fields are the same for every event. What follows depends on its kind, is for people,
-and stands in `fields`.
+Every event has the first six fields. The remaining fields are informational, depend on the kind,
+and are stored in `NodeEvent.fields`.
 
-`EVENT_KINDS` lists the kinds and what each tells: `kvctl events` accepts them, the dashboard and
-the manual say them. A test holds the list to the places where nodes record events.
+`EVENT_KINDS` lists every kind with a description. `kvctl events` accepts these kinds, and the
+dashboard and the manual show the descriptions. A test checks the list against the places where
+nodes record events.
 """
 
 from __future__ import annotations
@@ -22,27 +23,27 @@ _encode = msgspec.json.Encoder().encode
 
 
 class NodeEvent(msgspec.Struct, frozen=True, tag="event"):
-    """Something a node told of itself. (generation, seq) orders the events of one node."""
+    """An event that a node logged. (generation, seq) orders the events of one node."""
 
     at_ms: int
-    """Wall-clock time of the node."""
+    """The node's wall-clock time."""
     node: str
     generation: int
-    """Starts of the node."""
+    """The number of times that the node has started."""
     seq: int
-    """Counts from 1 in each generation, so a gap shows what was missed."""
+    """A sequence number that starts at 1 in each generation, so gaps reveal missed events."""
     kind: str
     fields: dict[str, Any] = {}
-    """What the kind adds, as plain data."""
+    """The fields specific to the event's kind, as plain data."""
     clock: dict[str, int] = {}
-    """Node → how many of its events came before this or are it (`causality.trace_clock`)."""
+    """The event's vector clock (see `kvctl_node.protocol.event_clock`)."""
 
     def to_line(self) -> bytes:
-        """The JSON line, without its end."""
+        """Return the event as a JSON line, without the trailing newline."""
         return _encode(self.to_document())
 
     def to_document(self) -> dict[str, Any]:
-        """The object of the line: the common fields first."""
+        """Return the event as a flat dictionary, with the common fields first."""
         common = {
             "at": self.at_ms,
             "node": self.node,
@@ -51,7 +52,7 @@ class NodeEvent(msgspec.Struct, frozen=True, tag="event"):
             "kind": self.kind,
             "clock": self.clock,
         }
-        # Twice: they stand first in the line, and no other field can take their place.
+        # Unpack `common` twice, so that its fields come first and cannot be overridden.
         return {**common, **self.fields, **common}
 
 
@@ -59,19 +60,19 @@ _COMMON = frozenset(("at", "node", "generation", "seq", "kind", "clock"))
 
 
 def read_event(line: bytes) -> NodeEvent | None:
-    """An event from its line; None if it is none, as the end of a file on a full disk may be."""
+    """Parse an event line. Return None if it is invalid, for example truncated by a full disk."""
     try:
-        said = msgspec.json.decode(line, type=dict[str, Any])
-        common = {name: said.pop(name) for name in _COMMON if name in said}
+        fields = msgspec.json.decode(line, type=dict[str, Any])
+        common = {name: fields.pop(name) for name in _COMMON if name in fields}
         common["at_ms"] = common.pop("at", None)
         common["clock"] = _counts(common.get("clock"))
-        return msgspec.convert({**common, "fields": said}, NodeEvent)
+        return msgspec.convert({**common, "fields": fields}, NodeEvent)
     except UNREADABLE:
         return None
 
 
 def _counts(clock: object) -> dict[str, int]:
-    """A trace clock as it came, without whatever is no count of a node."""
+    """Return the entries of a raw event clock that map a node name to a positive count."""
     if not isinstance(clock, dict):
         return {}
     return {
@@ -82,7 +83,7 @@ def _counts(clock: object) -> dict[str, int]:
 
 
 EVENT_KINDS: Final = {
-    # a key
+    # keys
     "key_written": "coordinated a {op} of {key}",
     "writes_skipped": "coordinated writes that sampling left out of the event log: {count}",
     "copy_stored": "stored {key}, received from {peer}",
@@ -117,7 +118,7 @@ EVENT_KINDS: Final = {
     "message_refused": "rejected a message from {peer}: {reason}",
     "was_stalled": "was stalled for {stalled_ms} ms",
     "clock_corrected": "adjusted its clock by {by_ms} ms",
-    # the map of the cluster
+    # topology
     "map_learned": "learned topology epoch {epoch} ({phase})",
     "change_taken_back": "rolled back the membership change: {why}",
     "map_chain_read": "read the topology history up to epoch {epoch}",
@@ -142,11 +143,10 @@ EVENT_KINDS: Final = {
     "table_replaced": "replaced {tables} after corruption",
     "quarantine_kept": "cannot replace {tables} yet: {reason}",
     "scan_incomplete": "encountered corrupt data during a scan: {reason}",
-    # faults made with kvctl
+    # injected faults
     "fault_set": "applied a fault ({fault_kind}) to {links}",
     "fault_lifted": "removed fault {fault}, which affected {hits} messages",
 }
-"""Kind → what the node did or saw, as a sentence without its name. Braces name fields of the event.
-"""
+"""A description template for each event kind. The subject is the node; braces name fields."""
 KEY_EVENTS: Final = frozenset(("key_written", "writes_skipped", "copy_stored"))
-"""Told of single writes, though only of a few a second when there are many."""
+"""The kinds that report individual writes, which are sampled at a few per second under load."""

@@ -1,6 +1,6 @@
-"""A fault of the machine beneath one node, injected on purpose: its clock is wrong, its disk bad.
+"""Injected faults in a node's host: clock skew, a slow or full disk, or a crash.
 
-It ends when another one is set, when an empty one is set, and with the process.
+A fault lasts until it is replaced, cleared by setting an empty fault, or the process exits.
 """
 
 from __future__ import annotations
@@ -11,29 +11,28 @@ from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import AdminCommand
 
 CLOCK_OFFSET_MAX_MS = 1 << 40
-"""Some 35 years."""
+"""About 35 years."""
 COMMIT_DELAY_MAX_MS = 10_000
-"""A disk that is slower than this is gone."""
+"""Maximum injected commit delay. A slower disk is effectively a failed one."""
 
 AFTER_A_COMMIT = "commit.noted"
-"""The step at which a turn is durable, and nobody was told yet."""
+"""The crash point at which a turn is durable but none of its responses has been sent."""
 
 
 class MachineFault(msgspec.Struct, frozen=True, kw_only=True):
-    """What is wrong with the machine; nothing by default."""
+    """The faults to inject on a node's host. The default value injects none."""
 
     clock_offset_ms: int = 0
-    """The wall clock is so far ahead of the real one; negative: behind."""
+    """Offset added to the wall clock. A negative value sets the clock back."""
     commit_delay_ms: int = 0
-    """Every commit takes so much longer."""
+    """Delay added to every commit."""
     disk_full: bool = False
-    """There is no free space."""
+    """Whether the disk reports no free space."""
     dies_at: str = ""
-    """The process is killed when its storage engine next passes this step, a name of
-    `kvctl_node.storage.crash_points`."""
+    """The crash point at which to kill the process (see `kvctl_node.storage.crash_points`)."""
 
     def validate(self) -> None:
-        """Raises `InvalidRequestError` if a value is out of its range."""
+        """Raise `InvalidRequestError` if a value is out of range."""
         if abs(self.clock_offset_ms) > CLOCK_OFFSET_MAX_MS:
             raise InvalidRequestError("the clock offset cannot exceed 35 years")
         if not 0 <= self.commit_delay_ms <= COMMIT_DELAY_MAX_MS:
@@ -44,11 +43,11 @@ class MachineFault(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MachineFaultAnswer(msgspec.Struct, frozen=True):
-    """What became of the fault that was in force until now."""
+    """Statistics for the host fault that was just replaced."""
 
     hits: int = 0
-    """Commits that were delayed, and looks at a disk without space."""
+    """Number of delayed commits plus free-space checks that reported a full disk."""
 
 
 MACHINE_FAULT = AdminCommand("machine_fault", MachineFault, MachineFaultAnswer)
-"""Set what is wrong, instead of what was."""
+"""Replace the node's active host fault."""

@@ -1,24 +1,25 @@
-"""A fault of the network, injected on purpose: what is to happen to messages on which links.
+"""Injected network faults, which act on the messages of specific links.
 
-A link is directed, (from, to). A fault names its links and what becomes of a message on them:
+A link is a directed (sender, receiver) pair. A fault lists its links and its effects:
 
-    drop        the link is cut: nothing gets through
+    drop        the link is cut, and all messages are dropped
     loss        a message is lost with this probability
-    delay_ms    a message takes this much longer, give or take jitter_ms
-    duplicate   a message arrives twice with this probability
+    delay_ms    a message is delayed by this amount, plus or minus jitter_ms
+    duplicate   a message is delivered twice with this probability
 
-Several faults on one link act together: one cut is enough, each fault may lose or duplicate the
-message, and delays add up.
+Faults on the same link combine: any cut drops the message, each fault may lose or duplicate it, and
+delays add up.
 
-With `messages`, only those of one kind are touched, and with `first`, only the first few that a
-node sends. Such a fault acts at the sending end.
+`messages` restricts a fault to one kind of message, and `first` to the first few messages that a
+node sends. Such a fault is applied by the sender.
 
-A cut acts at both ends of its link. So it holds as soon as one end knows it, and stops messages
-that are under way, too. Loss, delay and duplication act at the sending end only, so a message is
-never subject to them twice.
+A cut is applied at both ends of a link, so it takes effect as soon as either node knows about it,
+and also drops messages in flight. Loss, delay and duplication are applied only by the sender, so
+they never affect a message twice.
 
-The same document travels as the argument of the nodes' `fault_set` command and lies in a node's
-`faults.json`, which both the node and kvctl may write (`kvctl_node.runtime.faults.fault_control`).
+The same document is the argument of the `fault_set` admin command and is stored in a node's
+`faults.json`, which both the node and kvctl may write (see
+`kvctl_node.runtime.faults.fault_control`).
 """
 
 from __future__ import annotations
@@ -50,13 +51,13 @@ MESSAGE_KINDS: dict[str, tuple[type, ...]] = {
     ),
     "repair": (repair.RepairKeys, repair.RepairKeysReply),
 }
-"""Word → the types it stands for. Several requests of a turn may travel as one message."""
+"""The message types for each value of `LinkFault.messages`. A batch counts as one message."""
 
 
 FAULTS_MAX = 64
-"""Faults active on one node at the same time."""
+"""Maximum number of active faults per node."""
 DELAY_MAX_MS = 60_000
-"""Longer delays are no slow link but a partition, and would only fill memory."""
+"""Maximum injected delay. A longer one acts as a network partition and only consumes memory."""
 LINKS_MAX = 1 << 17
 
 Link = tuple[str, str]
@@ -94,24 +95,24 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
     @property
     def cuts(self) -> bool:
-        """Whether nothing gets through its links."""
+        """Whether the fault blocks all messages on its links."""
         return self.drop or (self.loss >= 1.0 and not self.is_selective)
 
     @property
     def is_selective(self) -> bool:
-        """Whether some messages are never touched."""
+        """Whether the fault applies to only some of the messages on its links."""
         return bool(self.messages or self.first)
 
     def validate(self) -> None:
-        """Raises `InvalidRequestError` if a value is out of its range or nothing would happen."""
+        """Raise `InvalidRequestError` if a value is out of range or the fault has no effect."""
         if not self.id or len(self.id) > 32:
             raise InvalidRequestError("a fault ID must be 1 to 32 characters long")
         if not self.links or len(self.links) > LINKS_MAX:
             raise InvalidRequestError(f"a fault must affect between 1 and {LINKS_MAX} links")
-        for word, chance in (("loss", self.loss), ("duplicate", self.duplicate)):
-            if not 0.0 <= chance <= 1.0:
+        for name, probability in (("loss", self.loss), ("duplicate", self.duplicate)):
+            if not 0.0 <= probability <= 1.0:
                 raise InvalidRequestError(
-                    f"the {word} probability must be between 0 and 1 (100%), not {chance}"
+                    f"the {name} probability must be between 0 and 1 (100%), not {probability}"
                 )
         if not 0 <= self.delay_ms <= DELAY_MAX_MS:
             raise InvalidRequestError(
@@ -143,28 +144,28 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
             )
 
     def touches(self, node: str) -> bool:
-        """Whether a node is at either end of one of its links."""
+        """Return whether `node` is at either end of any of the fault's links."""
         return any(node in link for link in self.links)
 
     def at(self, node: str) -> LinkFault:
-        """The part of it that concerns one node: only the links from it and to it."""
+        """Return a copy of the fault that has only the links to and from `node`."""
         own = tuple(link for link in self.links if node in link)
         return msgspec.structs.replace(self, links=own)
 
 
 class FaultDocument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The content of `faults.json`."""
+    """The contents of `faults.json`."""
 
     faults: tuple[LinkFault, ...] = ()
 
 
 def encode_faults(faults: Iterable[LinkFault]) -> bytes:
-    """The content of a `faults.json`."""
+    """Encode faults as the contents of `faults.json`."""
     return msgspec.json.encode(FaultDocument(tuple(faults))) + b"\n"
 
 
 def decode_faults(content: bytes) -> tuple[LinkFault, ...]:
-    """The faults in a `faults.json`. Raises `InvalidRequestError` if it is damaged."""
+    """Decode the contents of `faults.json`. Raises `InvalidRequestError` if they are invalid."""
     try:
         faults = msgspec.json.decode(content, type=FaultDocument).faults
     except UNREADABLE as error:
@@ -176,16 +177,18 @@ def decode_faults(content: bytes) -> tuple[LinkFault, ...]:
 
 
 def number_of(fault_id: str) -> int:
-    """7 for `f7`; 0 for an id that kvctl did not give."""
+    """Return the number in a fault ID (7 for `f7`), or 0 if kvctl did not assign the ID."""
     digits = fault_id.removeprefix("f")
     return int(digits) if digits.isdecimal() else 0
 
 
 def united(parts: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
-    """One fault per id from what the nodes at its ends know of it, in the order of the ids."""
+    """Combine per-node fault reports into one fault per ID, sorted by ID."""
     by_id: dict[str, LinkFault] = {}
-    for part in parts:
-        known = by_id.get(part.id, msgspec.structs.replace(part, links=(), hits=0))
-        links = tuple(sorted({*known.links, *part.links}))
-        by_id[part.id] = msgspec.structs.replace(known, links=links, hits=known.hits + part.hits)
+    for report in parts:
+        merged = by_id.get(report.id, msgspec.structs.replace(report, links=(), hits=0))
+        links = tuple(sorted({*merged.links, *report.links}))
+        by_id[report.id] = msgspec.structs.replace(
+            merged, links=links, hits=merged.hits + report.hits
+        )
     return tuple(sorted(by_id.values(), key=lambda fault: (number_of(fault.id), fault.id)))

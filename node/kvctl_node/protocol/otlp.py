@@ -1,7 +1,7 @@
-"""Spans as OTLP JSON: one `ExportTraceServiceRequest` a line, as OpenTelemetry's exporter to files.
+"""Span export as OTLP JSON, in the format of OpenTelemetry's file exporter.
 
-The format is the JSON mapping of Protocol Buffers, but for the ids: those are hexadecimal. Integers
-of 64 bits, and so all times, are text.
+Each line is one `ExportTraceServiceRequest`. The encoding is the Protocol Buffers JSON mapping,
+except that IDs are hexadecimal. 64-bit integers, including all timestamps, are encoded as strings.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Value = str | bool | int | Sequence[str]
 
 
 class SpanKind(IntEnum):
-    """What a span is to the one that asked for it, by OTLP's numbers."""
+    """The OpenTelemetry span kind, with OTLP's numeric values."""
 
     INTERNAL = 1
     SERVER = 2
@@ -28,32 +28,32 @@ class SpanKind(IntEnum):
 
 
 class Span(msgspec.Struct, kw_only=True):
-    """Something that was done, from one time to another."""
+    """A timed unit of work within a trace."""
 
     process: str
-    """Who did it."""
+    """The name of the process that did the work."""
     name: str
     id: str
     parent: str = ""
     kind: SpanKind = SpanKind.INTERNAL
     began_ns: int
-    """On the monotonic clock that Python reads, which all processes of a machine share."""
+    """Start time on Python's monotonic clock, which all processes on a host share."""
     ended_ns: int
     attributes: dict[str, Value] = {}
     links: Sequence[str] = ()
-    """Spans of the same trace that led to it, without waiting for it."""
+    """The IDs of spans in the same trace that caused this span but did not wait for it."""
     error: str = ""
     asked: list[str] = []
-    """Who was asked for a part of it, once for each message; not written down."""
+    """The nodes contacted during the span, once per message. Not exported."""
 
 
 def trace_line(
     trace_id: str, spans: Iterable[Span], resource: Mapping[str, Value], *, epoch_ns: int
 ) -> bytes:
-    """The spans of one trace as a line, without its end.
+    """Encode the spans of one trace as a JSON line, without the trailing newline.
 
-    `resource` is true of all processes; `epoch_ns` is the wall-clock time when the monotonic clock
-    was at 0.
+    `resource` holds the attributes common to all processes. `epoch_ns` is the wall-clock time at
+    which the monotonic clock was 0.
     """
     by_process: dict[str, list[dict[str, Any]]] = {}
     for span in spans:
@@ -61,15 +61,15 @@ def trace_line(
     resource_spans = [
         {
             "resource": {"attributes": _attributes({"service.name": process, **resource})},
-            "scopeSpans": [{"scope": {"name": SCOPE}, "spans": found}],
+            "scopeSpans": [{"scope": {"name": SCOPE}, "spans": encoded}],
         }
-        for process, found in by_process.items()
+        for process, encoded in by_process.items()
     ]
     return msgspec.json.encode({"resourceSpans": resource_spans})
 
 
 def _span(trace_id: str, span: Span, epoch_ns: int) -> dict[str, Any]:
-    written: dict[str, Any] = {
+    encoded: dict[str, Any] = {
         "traceId": trace_id,
         "spanId": span.id,
         "name": span.name,
@@ -79,12 +79,12 @@ def _span(trace_id: str, span: Span, epoch_ns: int) -> dict[str, Any]:
         "attributes": _attributes(span.attributes),
     }
     if span.parent:
-        written["parentSpanId"] = span.parent
+        encoded["parentSpanId"] = span.parent
     if span.links:
-        written["links"] = [{"traceId": trace_id, "spanId": link} for link in span.links]
+        encoded["links"] = [{"traceId": trace_id, "spanId": link} for link in span.links]
     if span.error:
-        written["status"] = {"code": _ERROR, "message": span.error}
-    return written
+        encoded["status"] = {"code": _ERROR, "message": span.error}
+    return encoded
 
 
 def _attributes(attributes: Mapping[str, Value]) -> list[dict[str, Any]]:
@@ -98,4 +98,4 @@ def _value(value: Value) -> dict[str, Any]:
         return {"boolValue": value}
     if isinstance(value, int):
         return {"intValue": str(value)}
-    return {"arrayValue": {"values": [_value(one) for one in value]}}
+    return {"arrayValue": {"values": [_value(item) for item in value]}}

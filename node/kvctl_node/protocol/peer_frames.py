@@ -1,7 +1,8 @@
-"""Frames that only nodes decode: those of other nodes, and the requests of clients.
+"""Decoders that only nodes need: peer frames and client requests.
 
-`codec` says how they are laid out, and has what clients need. To build these decoders takes some
-milliseconds, which every command of kvctl would pay for.
+`codec` describes the frame layout and has the functions that clients need. These decoders are
+separate because building them takes several milliseconds, which would slow down every kvctl
+command.
 """
 
 from __future__ import annotations
@@ -20,6 +21,6 @@ _Requests = Annotated[list[ClientRequest], msgspec.Meta(max_length=MESSAGES_PER_
 _requests_decoder: msgspec.msgpack.Decoder[list[ClientRequest]] = msgspec.msgpack.Decoder(_Requests)
 
 decode_peer_frame = partial(decode, msgspec.msgpack.Decoder(PeerFrame))
-"""Another node's frame, of bytes and perhaps their limit."""
+"""Decode a frame from a peer, given its bytes and an optional size limit."""
 decode_requests = partial(decode, _requests_decoder)
-"""A client's frame."""
+"""Decode a frame of requests from a client."""

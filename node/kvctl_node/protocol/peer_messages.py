@@ -1,15 +1,18 @@
-"""The messages between nodes, and the rules for all messages.
+"""Replication and membership messages between nodes, and the conventions for all messages.
 
-Handlers are named `on_<message>`, or `on_<message>s` where they take several that came together.
+Handlers are named `on_<message>`, or `on_<message>s` if they take several messages that arrived
+together.
 
-Structs are encoded as msgpack arrays headed by an integer tag, so a batch of mixed messages is
-decoded and validated in one call. Field order *is* the format: append, never reorder.
+Each struct is encoded as a msgpack array that starts with an integer tag, so a list of mixed
+messages is decoded and validated in one call. Field order is part of the wire format: append new
+fields, and never reorder existing ones.
 
-Two vocabularies, on two sockets: `ClientRequest`/`ClientReply` between clients and a node
-(`client_messages`), and `PeerMessage` between nodes: those of replicas and of members are here,
-those of repair in `repair_messages`. Keys and values are bytes. Deadlines are wall-clock
-milliseconds, since they travel between processes; correlation `id`s are chosen by the asker and
-only echoed.
+There are two sets of messages, on separate sockets. Clients and nodes exchange `ClientRequest` and
+`ClientReply` (see `client_messages`). Nodes exchange `PeerMessage`, which also includes the types
+in `repair_messages` and `consensus_messages`.
+
+Keys and values are bytes. Deadlines are wall-clock milliseconds, because they cross process
+boundaries. The sender of a request chooses its correlation `id`, and the receiver only echoes it.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ from kvctl_node.protocol.repair_messages import RepairMessage
 
 
 class ReplicaPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=65):
-    """Merge this object into your copy of `key`, durably."""
+    """A request to durably merge an object into the receiver's record for `key`."""
 
     id: int
     key: bytes
@@ -42,25 +45,31 @@ class ReplicaPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=65)
     recent: bytes
     deadline_ms: int
     base: bytes = b""
-    """Digest of the coordinator's copy before its put: a replica whose copy has that digest takes
-    `content` as it is, which is the same state transition, clock truncation included."""
+    """The digest of the coordinator's record before the put.
+
+    A replica whose record has this digest adopts `content` without merging, so it makes the same
+    state transition as the coordinator, including any pruning.
+    """
     stands_for: str = ""
-    """The unreachable primary for which the receiver is to keep a hint, "" for an ordinary copy."""
+    """The unreachable primary for which the receiver must store a hint, or "" for none."""
     report: bool = False
-    """Whether to say what the receiver held before, where that was not `base`: an overwriting put
-    has to know what it did not supersede."""
+    """Whether the receiver must report its previous record if that differs from `base`.
+
+    An overwrite uses the report to find the versions that it did not supersede.
+    """
     base_recent: int = 0
-    """Fingerprint of the requests that the coordinator's copy remembered before its put, 0 for
-    none: a replica that remembers the same takes `recent` as it is."""
+    """The fingerprint of the coordinator's idempotency log before the put, or 0 if it was empty.
+
+    A replica with the same fingerprint adopts `recent` without merging.
+    """
 
 
 ObjectPut = tuple[bytes, bytes, bytes, bytes, int]
-"""(key, content, recent, base, base_recent), as a `ReplicaPut` has them."""
+"""The (key, content, recent, base, base_recent) fields of a `ReplicaPut`."""
 
 
 class ReplicaPuts(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=82):
-    """Merge these objects into your copies, durably: several `ReplicaPut`s, in the order in which
-    they were made."""
+    """A batch of `ReplicaPut` requests, in the order in which the coordinator applied them."""
 
     id: int
     puts: list[ObjectPut]
@@ -69,8 +78,11 @@ class ReplicaPuts(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=82
 
 
 class RelayedPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=83):
-    """A put for the owners in another data center, sent once: its receiver stores it and passes it
-    `onward`. Each of them answers to `origin`, as if the put had come from there."""
+    """A put sent once to a remote data center, where the receiver stores it and relays it.
+
+    The receiver passes the put to the nodes in `onward`. Every replica responds directly to
+    `origin`.
+    """
 
     origin: str
     put: ReplicaPut | ReplicaPuts
@@ -78,18 +90,20 @@ class RelayedPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=83)
 
 
 class ReplicaPutAck(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=66):
-    """Stored, and durable: the `ReplicaPut` or `ReplicaPuts` of this id. Of several, each of those
-    at `except_indices` has a `ReplicaPutReport` of its own."""
+    """Confirmation that the `ReplicaPut` or `ReplicaPuts` with this ID is durably stored.
+
+    In a batch, each put listed in `except_indices` gets a separate `ReplicaPutReport`.
+    """
 
     id: int
     except_indices: list[int] = []
 
 
 class ReplicaPutReport(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=80):
-    """Stored, and my copy was not the one you began with: the answer to a put that asked for it.
+    """An acknowledgment that also reports a previous record that differed from the put's base.
 
-    `state` is a `ReplicaState`; the copy from before the put comes with `DIFFERENT` and `UNPROVEN`.
-    `index`: of the put, where several came in one message.
+    It is sent only if the put set `report`. `state` is a `ReplicaState`, and the previous record is
+    included for `DIFFERENT` and `UNPROVEN`. `index` is the put's position in its batch.
     """
 
     id: int
@@ -100,7 +114,7 @@ class ReplicaPutReport(msgspec.Struct, array_like=True, frozen=True, gc=False, t
 
 
 class ReplicaRefused(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=67):
-    """Definitely not done; `kind` is a `FailureKind`, `reason` a word for people."""
+    """A definite rejection. `kind` is a `FailureKind`, and `reason` is a short description."""
 
     id: int
     kind: int
@@ -108,20 +122,20 @@ class ReplicaRefused(msgspec.Struct, array_like=True, frozen=True, gc=False, tag
 
 
 class ReplicaState(IntEnum):
-    """What a replica can say about a key."""
+    """The state of a key at a replica, as reported to the coordinator."""
 
     DIFFERENT = 1
-    """Here is my copy."""
+    """The replica has a different record, which is included in the message."""
     ABSENT = 2
-    """I have no copy, and that is authoritative."""
+    """The replica has no record, and that absence is authoritative."""
     NOT_AUTHORITATIVE = 3
-    """I cannot say: rebuilding, or my record is damaged."""
+    """The replica has no usable result, because it is rebuilding or its record is corrupt."""
     UNPROVEN = 4
-    """Here is my copy, which may be older than what I acknowledged: merge it, do not count it."""
+    """The included record may lack acknowledged writes. It is merged but not counted toward R."""
 
 
 class ReplicaGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=68):
-    """Send your copy of `key`, unless its digest is `known` (a conditional read)."""
+    """A conditional read: a request for the record of `key` unless its digest equals `known`."""
 
     id: int
     key: bytes
@@ -130,28 +144,30 @@ class ReplicaGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=68)
 
 
 class ReplicaGets(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=81):
-    """Send your copies of these keys, except those whose digests are the ones known: several
-    `ReplicaGet`s."""
+    """A batch of `ReplicaGet` requests."""
 
     id: int
     gets: list[tuple[bytes, bytes]]
-    """(key, known) of each."""
+    """The (key, known digest) of each get."""
     deadline_ms: int
 
 
 class ReplicaSame(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=74):
-    """My copies have the digests you know: the answer to the `ReplicaGet` or `ReplicaGets` of this
-    id. Of several keys it is not true of those at `except_indices`; each of them has a
-    `ReplicaGetReply` of its own."""
+    """Confirmation that the replica's records match the digests in the get with this ID.
+
+    In a batch, each key listed in `except_indices` did not match and gets a separate
+    `ReplicaGetReply`.
+    """
 
     id: int
     except_indices: list[int] = []
 
 
 class ReplicaGetReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=69):
-    """Answer where the copies differ; `content` and `recent` with `DIFFERENT` and `UNPROVEN` only.
+    """The response to a get whose digest did not match.
 
-    `index`: of the key, where several were asked for.
+    `content` and `recent` are set only for `DIFFERENT` and `UNPROVEN`. `index` is the key's
+    position in its batch.
     """
 
     id: int
@@ -162,7 +178,7 @@ class ReplicaGetReply(msgspec.Struct, array_like=True, frozen=True, gc=False, ta
 
 
 class ReplicaScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=70):
-    """Send a page of what you hold from (partition, key) on."""
+    """A request for one page of the receiver's records, starting at (partition, key)."""
 
     id: int
     partition: int
@@ -171,107 +187,112 @@ class ReplicaScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=70
     limit: int
     deadline_ms: int
     conflicts_only: bool = False
-    """Only keys whose copy has siblings, where that is cheaper than to send all."""
+    """Whether the receiver may omit keys without siblings, if that is cheaper."""
 
 
 class ReplicaScanReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=71):
-    """(partition, key, encoded object, its recent requests) in order, complete up to the next place
-    (-1: the end)."""
+    """One page of a replica's records, complete up to (`next_partition`, `next_key`).
+
+    Entries are sorted (partition, key, encoded object, encoded idempotency log) tuples.
+    `next_partition` is -1 after the last page.
+    """
 
     id: int
     entries: tuple[tuple[int, bytes, bytes, bytes], ...]
     next_partition: int
     next_key: bytes
     unproven: tuple[int, ...] = ()
-    """Partitions up to there of which the sender may lack something: it is no witness for them."""
+    """The partitions in the page for which the sender is not authoritative."""
 
 
 class Forward(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=72):
-    """A client's request, handed once to a member of the key's preference list."""
+    """A client request, forwarded at most once to a node in the key's preference list."""
 
     id: int
     request: ClientPut | ClientGet
     target_generation: int = 0
-    """The receiver's life this is meant for, as far as the sender knows (0: it does not)."""
+    """The receiver's generation as known to the sender, or 0 if it is unknown."""
 
 
 class ForwardReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=73):
-    """The answer to a forwarded request, to be passed to the client under its own id."""
+    """The response to a forwarded request, to be relayed to the client under the client's ID."""
 
     id: int
     reply: PutDone | GetDone | Failed
 
 
 class Ping(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=75):
-    """Are you there? Answered at once with `PingAck`, so that both directions are proven."""
+    """A liveness probe. The immediate `PingAck` proves that the link works in both directions."""
 
     sequence: int
     generation: int
     heartbeat: int
-    """The sender's own, as in gossip: a ping is news of the sender, too."""
+    """The sender's gossip heartbeat, so that a ping also shows that the sender is alive."""
     storage_uuid: str
 
 
 class PingAck(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=76):
-    """The direct answer to the `Ping` of that sequence number."""
+    """The direct response to the `Ping` with this sequence number."""
 
     sequence: int
     generation: int
     heartbeat: int
     storage_uuid: str
     wall_ms: int
-    """The sender's own clock (`kvctl_node.membership.cluster_clock`)."""
+    """The sender's uncorrected wall-clock time (see `kvctl_node.membership.cluster_clock`)."""
 
 
 StateValue = bytes | int
-"""Text travels as UTF-8 bytes: msgspec takes only one of the two in a union."""
+"""A gossip value. Text is sent as UTF-8, because a msgspec union cannot hold both str and bytes."""
 
 
 class MemberDelta(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What one member's record gained after version `since`; complete from there to `version`."""
+    """All changes to one member's gossip state after version `since`, up to `version`."""
 
     member: int
     """The member's 64-bit id."""
     generation: int
     heartbeat: int
     age_ms: int
-    """How old that heartbeat is, by the clocks of all who passed it on: news of a death must not
-    look like a sign of life, only because it is news."""
+    """The heartbeat's age, accumulated by every node that relayed it.
+
+    The age prevents a dead node's old heartbeat from looking fresh when it is first received.
+    """
     since: int
     version: int
     values: dict[int, tuple[int, StateValue]] = {}
-    """`StateKey` → (version, value)."""
+    """The (version, value) of each changed `StateKey`."""
 
 
 class GossipDigest(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=77):
-    """How much the sender knows of whom, and what it remembers of the receiver."""
+    """A summary of the sender's gossip state, plus what the sender remembers of the receiver."""
 
     entries: bytes
-    """20 bytes a member (see `kvctl_node.membership.digest`)."""
+    """The packed digest, 20 bytes per member (see `kvctl_node.membership.digest`)."""
     complete: bool
-    """Always true. The field stays because field order is the format."""
+    """Always true. The field remains because field order is part of the wire format."""
     your_generation: int = 0
-    """The highest ever seen of the receiver: a restored old disk learns that it is old."""
+    """The receiver's highest known generation, which lets it detect a restored stale disk."""
     your_actor_epoch: int = 0
     your_storage_uuid: str = ""
-    """The receiver's disk as last seen: a wiped disk learns that there was another."""
+    """The receiver's last known disk UUID, which lets it detect a wiped disk."""
 
 
 class GossipReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=78):
-    """What the sender of a digest lacked, and digest entries of what the replier lacks."""
+    """The deltas that the digest's sender lacks, and digest entries for what the replier lacks."""
 
     deltas: tuple[MemberDelta, ...]
     wanted: bytes
 
 
 class GossipDeltas(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=79):
-    """What was wanted, or news that cannot wait for the next round."""
+    """The deltas that a `GossipReply` requested, or urgent updates sent between rounds."""
 
     deltas: tuple[MemberDelta, ...]
 
 
 MembershipMessage = Ping | PingAck | GossipDigest | GossipReply | GossipDeltas
-"""Handled whatever ring the sender is in: that is how it learns of a newer one."""
+"""Messages accepted regardless of ring epoch, so that a lagging sender learns of a newer ring."""
 
 
 ReplicaMessage = (
@@ -295,10 +316,10 @@ PeerMessage = ReplicaMessage | MembershipMessage | RepairMessage | MapMessage
 
 
 class PeerFrame(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """All messages of one turn from one node to another."""
+    """All messages that one node sends to another in a single turn."""
 
     sender: str
     ring_epoch: int
     messages: Annotated[list[PeerMessage], msgspec.Meta(max_length=MESSAGES_PER_FRAME_MAX)]
     clock: bytes = b""
-    """What the sender knew of everybody's events (`kvctl_node.protocol.event_clock`)."""
+    """The sender's encoded event clock (see `kvctl_node.protocol.event_clock`)."""

@@ -1,7 +1,6 @@
-"""What nodes say to each other to mend what replicas missed: hints going home, Merkle comparisons,
-exchanges of keys, and the forgetting of tombstones.
+"""Messages for hinted handoff, cleanup, anti-entropy, stale-disk scrubs and tombstone GC.
 
-`peer_messages` has the rules for all messages.
+See `peer_messages` for the conventions that apply to all messages.
 """
 
 from __future__ import annotations
@@ -12,11 +11,11 @@ from typing import Annotated
 import msgspec
 
 SentCopy = tuple[bytes, bytes, bytes]
-"""(key, content, recent requests), as repair sends a copy."""
+"""A record as sent during repair: (key, content, encoded idempotency log)."""
 
 
 class HandoffPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=100):
-    """You have missed this: merge the object into your copy, durably."""
+    """A hint delivery: a request to durably merge an object that the receiver missed."""
 
     id: int
     key: bytes
@@ -24,25 +23,26 @@ class HandoffPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=100
     recent: bytes
     deadline_ms: int
     target: str = ""
-    """Whom it is for, if not for the receiver: so kvctl 0.2.0 hands on its hints when it leaves."""
+    """The hint's target, if it is not the receiver. Sent by kvctl 0.2.0 nodes when they leave."""
     counted: bool = False
-    """As in `Hint`, with `target`."""
+    """The value of `Hint.counted`. Used only with `target`."""
     onward: tuple[str, ...] = ()
-    """To whom else the receiver passes it, so that it crosses the link to a data center once."""
+    """The nodes to relay the object to, so that it is sent to a remote data center only once."""
     origin: str = ""
-    """Who keeps the hint, and is answered, if that is not the sender."""
+    """The hint holder to acknowledge to, if it is not the sender."""
 
 
 class HandoffAck(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=101):
-    """Stored: everything that the object of `HandoffPut` `id` held is now on this disk."""
+    """Confirmation that the object in the `HandoffPut` with this ID is durably stored."""
 
     id: int
 
 
 class HomeCopies(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=102):
-    """Copies (key, digest, content, recent) that lie with the sender and belong to the receiver.
+    """A cleanup transfer of records that the sender holds but that belong to the receiver.
 
-    Empty content: the receiver is only asked whether it has just this copy.
+    Each entry is (key, digest, content, recent). An entry with empty content only asks whether the
+    receiver has a record with that digest.
     """
 
     id: int
@@ -51,88 +51,93 @@ class HomeCopies(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=102
 
 
 class HomeHeld(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=103):
-    """Whether everything that each of the copies holds is now on this disk."""
+    """The response to `HomeCopies`: whether each record's versions are now durably stored."""
 
     id: int
     held: tuple[bool, ...]
 
 
 class MerkleState(IntEnum):
-    """Whether a node can take part in a comparison."""
+    """A node's readiness to take part in an anti-entropy exchange."""
 
     READY = 0
     BUILDING = 1
-    """Its tree is not complete yet: ask again in a moment."""
+    """The node is still building its Merkle tree, and the sender should retry shortly."""
     REFUSED = 2
-    """It takes no writes now (disk full), so it cannot be repaired."""
+    """The node is not accepting writes (its disk is full), so it cannot be repaired."""
 
 
 class MerkleQuery(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=85):
-    """Which of these hashes differ from yours? (`kvctl_node.replication.anti_entropy.merkle_pair`
-    has the levels.)"""
+    """A request to compare Merkle tree hashes at one level.
+
+    See `kvctl_node.replication.anti_entropy.merkle_pair` for the levels.
+    """
 
     id: int
     level: int
     parents: tuple[int, ...]
     hashes: bytes
-    """Of all children of the parents, 16 bytes each, in order."""
+    """The hashes of all children of `parents`, in order, 16 bytes each."""
     deadline_ms: int
     closing: bool = False
-    """The comparison is over: what can you not vouch for, of all that we share?"""
+    """Whether this is the final query, which asks for the non-authoritative shared ranges."""
 
 
 class MerkleReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=86):
-    """The numbers of the children that differ. `state` is a `MerkleState`."""
+    """The numbers of the children whose hashes differ. `state` is a `MerkleState`."""
 
     id: int
     state: int
     differing: tuple[int, ...] = ()
     unproven: tuple[int, ...] = ()
-    """To a closing question: shared partitions of which the replier may lack something itself."""
+    """For a closing query, the shared partitions for which the replier is not authoritative."""
     reaped_through_ms: int = 0
-    """To a closing question: the replier's, as in `ScreenAnswer`. The asker takes it over."""
+    """For a closing query, the replier's reap watermark (see `ScreenAnswer`), to be adopted."""
 
 
 class MerkleKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=87):
-    """My (key, digest) pairs in some leaves of a partition, from `start` up to `stop`.
+    """The sender's (key, digest) pairs in some leaves of a partition, from `start` up to `stop`.
 
-    `stop` None: to the end of the partition. Partition -1: only these keys are meant, wherever they
-    lie; then nothing else is reported.
+    A `stop` of None means the end of the partition. If `partition` is -1, only the listed keys are
+    compared, whichever partitions they belong to.
     """
 
     id: int
     partition: int
     leaves: int
-    """Bit i stands for leaf i."""
+    """A bitmask in which bit i selects leaf i."""
     start: bytes
     stop: bytes | None
     entries: tuple[tuple[bytes, bytes], ...]
     deadline_ms: int
     sparse: tuple[int, ...] = ()
-    """So kvctl 0.2.0 asks: all I have in these partitions."""
+    """The partitions for which `entries` lists all keys. Sent only by kvctl 0.2.0."""
     keys_max: Annotated[int, msgspec.Meta(ge=1, le=512)] = 512
-    """Read no more for the answer."""
+    """Maximum number of keys to read for the reply."""
     with_copies: bool = False
-    """Send along your copies of keys that I do not have, unless they are large."""
+    """Whether the reply should include the records that the sender lacks, except large ones."""
 
 
 class MerkleKeysReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=88):
-    """Keys that differ with the replier's digests (b"": no readable copy), before `next_key`."""
+    """The differing keys before `next_key`, with the replier's digests (b"" if it has no record).
+
+    An unreadable record is reported like a missing one.
+    """
 
     id: int
     entries: tuple[tuple[bytes, bytes], ...]
     next_key: bytes | None
-    """None: everything up to the `stop` asked for was compared."""
+    """The key at which to continue, or None if everything up to `stop` was compared."""
     unlisted: tuple[int, ...] = ()
-    """Tells kvctl 0.2.0 which of the `sparse` partitions to ask for one by one: all of them."""
+    """The `sparse` partitions that kvctl 0.2.0 must query individually, which is all of them."""
     copies: tuple[SentCopy, ...] = ()
-    """Some of the replier's copies, of keys that the asker does not have."""
+    """Some of the replier's records for keys that the requester lacks."""
 
 
 class RepairKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=89):
-    """Merge these (key, content, recent) copies, and send back what you have more.
+    """A request to merge records, and to return those for which the receiver has more versions.
 
-    Empty content: the sender has no copy and asks for one.
+    An entry with empty content requests a record that the sender lacks.
     """
 
     id: int
@@ -141,41 +146,44 @@ class RepairKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=89)
 
 
 class RepairKeysReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=90):
-    """The replier's copies after the merge, where they are not what it was sent."""
+    """The replier's merged records, for the keys where they differ from what it received."""
 
     id: int
     state: int
     copies: tuple[SentCopy, ...] = ()
     deferred: tuple[bytes, ...] = ()
-    """Keys whose copies did not fit: ask for them again."""
+    """The keys whose records did not fit in the reply and must be requested again."""
     changed: tuple[int, ...] = ()
-    """Places in the request of the keys whose copy at the replier changed."""
+    """The request indices of the keys whose records changed at the replier."""
     unproven: tuple[int, ...] = ()
-    """Places of the keys of which the replier's copy, or having none, is not authoritative."""
+    """The request indices of the keys for which the replier is not authoritative."""
 
 
 class ScreenQuestion(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=95):
-    """My disk is an old one: which of these copies (key, encoded context) are of keys that were
-    forgotten since? With none: can you tell?"""
+    """A query from a node with a stale disk: which of these keys have since been reaped?
+
+    Each entry is (key, encoded context). An empty query asks whether the receiver is able to
+    answer.
+    """
 
     id: int
     copies: tuple[tuple[bytes, bytes], ...]
 
 
 class ScreenAnswer(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=96):
-    """Whether each copy's key was forgotten; none if `can_tell` is false."""
+    """Whether each queried key has been reaped. `forgotten` is empty if `can_tell` is false."""
 
     id: int
     can_tell: bool
     reaped_through_ms: int
-    """No copy whose youngest write has a later stamp was ever forgotten here; 0: none at all."""
+    """The reap watermark: no record with a newer write has been reaped here. 0 if none was."""
     forgotten: tuple[bool, ...] = ()
     shortened_through_ms: int = 0
-    """No younger entry ever left a clock here; 0: none at all."""
+    """The pruning watermark: no newer clock entry has been pruned here. 0 if none was."""
 
 
 class ReapQuestion(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=91):
-    """May the tombstones (key, digest) be forgotten, as far as you are concerned?"""
+    """A request for the receiver's consent to reap tombstones, given as (key, digest) pairs."""
 
     id: int
     keys: tuple[tuple[bytes, bytes], ...]
@@ -183,14 +191,18 @@ class ReapQuestion(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=9
 
 
 class ReapAnswer(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=92):
-    """One answer per key: a primary holds just that tombstone, and nobody anything else."""
+    """The receiver's consent for each key in a `ReapQuestion`.
+
+    A primary consents if it holds exactly that tombstone, and any other node if it holds nothing
+    else for the key.
+    """
 
     id: int
     clear: tuple[bool, ...]
 
 
 class ReapOrder(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=93):
-    """Drop the copies that still have these digests: every member cleared them twice."""
+    """An order to drop the records that still have these digests, after all consented twice."""
 
     id: int
     keys: tuple[tuple[bytes, bytes], ...]
@@ -198,7 +210,7 @@ class ReapOrder(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=93):
 
 
 class ReapDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=94):
-    """Whether each key's copy is gone now."""
+    """The response to a `ReapOrder`: whether each key's record has been dropped."""
 
     id: int
     dropped: tuple[bool, ...]
@@ -207,8 +219,11 @@ class ReapDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=94):
 RepairQuestion = (
     HandoffPut | HomeCopies | MerkleQuery | MerkleKeys | RepairKeys | ReapQuestion | ReapOrder
 )
-"""None is acted on after its deadline. Nobody waits for the answer then, and a key whose copy it
-brings may have been deleted and forgotten since."""
+"""Repair requests that are ignored after their deadline.
+
+By then the sender has stopped waiting, and a record in the message may have been deleted and
+reaped.
+"""
 CoOwnerMessage = (
     RepairQuestion
     | HomeHeld
@@ -218,5 +233,5 @@ CoOwnerMessage = (
     | ReapAnswer
     | ReapDone
 )
-"""They mean something only between nodes that act by the same ring."""
+"""Repair messages that are valid only between nodes on the same ring epoch."""
 RepairMessage = CoOwnerMessage | HandoffAck | ScreenQuestion | ScreenAnswer

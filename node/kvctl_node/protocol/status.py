@@ -1,11 +1,11 @@
-"""A node's snapshot of itself: what `kvctl status`, metrics, waiting and the dashboard read.
+"""The node status snapshot, read by `kvctl status`, `kvctl wait`, metrics and the dashboard.
 
-The node fills in `NodeSnapshot`, each of its parts the fields it knows. kvctl decodes it once, with
-the reply that carries it (`StatusDone`), and works with attributes from there on.
+Each component of the node fills in its own fields of `NodeSnapshot`. kvctl decodes the snapshot
+once, as part of the `StatusDone` reply, and then uses its attributes.
 
-On the wire and in recordings every Struct here is a map by field name. So fields may be added: a
-reader ignores those it does not know, and a field that an older node does not send has its default.
-Fields are never renamed, and never change their type.
+On the wire and in recordings, these structs are maps keyed by field name, so fields can be added. A
+reader ignores unknown fields, and uses the default for any field that an older node omits. Existing
+fields must never be renamed or change type.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ import msgspec
 
 
 class Readable:
-    """Lets the fields of a record be read by name, too: `status["keys"]` is `status.keys`.
+    """A mixin that adds dict-style access to a struct: `status["keys"]` is `status.keys`.
 
-    In 0.1.0 a snapshot was a dictionary, and programs read it that way.
+    It supports programs written for release 0.1.0, in which a snapshot was a dictionary.
     """
 
     __slots__ = ()
@@ -40,16 +40,16 @@ class Readable:
         return len(self.__struct_fields__)
 
     def get(self, key: str, default: Any = None) -> Any:
-        """The value of a field, or `default` if there is none of that name."""
+        """Return the value of field `key`, or `default` if no such field exists."""
         return getattr(self, key) if key in self else default
 
     def items(self) -> list[tuple[str, Any]]:
-        """Names and values of all fields."""
+        """Return the (name, value) pairs of all fields."""
         return [(name, self[name]) for name in self]
 
 
 class StorageStats(Readable, msgspec.Struct, frozen=True, kw_only=True):
-    """Figures about one engine, for status, metrics and the dashboard. Bytes, counts."""
+    """Storage engine statistics for status, metrics and the dashboard."""
 
     keys_estimate: int = 0
     memtable_keys: int = 0
@@ -60,24 +60,24 @@ class StorageStats(Readable, msgspec.Struct, frozen=True, kw_only=True):
     sstable_keys: int = 0
     sstable_bytes: int = 0
     bloom_negatives: int = 0
-    """SSTables a read did not have to open because their Bloom filter said no."""
+    """Number of SSTable lookups skipped because the Bloom filter ruled out the key."""
     bloom_hits: int = 0
-    """SSTables a get opened and found the key in."""
+    """Number of SSTable lookups that found the key."""
     bloom_false_positives: int = 0
-    """SSTables a get opened in vain."""
+    """Number of SSTable lookups that passed the Bloom filter but did not find the key."""
     flushes: int = 0
     compactions: int = 0
     compaction_due: bool = False
-    """SSTables are being merged, or wait for a quiet time to be."""
+    """Whether a compaction is running or is waiting for the node to become idle."""
     corrupt_sstables: tuple[str, ...] = ()
-    """Names of quarantined SSTables; reads that would need them raise `CorruptRecordError`."""
+    """The names of quarantined SSTables. Reads that need them raise `CorruptRecordError`."""
     corrupt_records: int = 0
     background_error: str = ""
-    """Why flush or compaction is failing now ("" when it is not), for example a full disk."""
+    """The reason why flushing or compaction is failing, such as a full disk, or "" if it is not."""
 
 
 class QuorumSnapshot(Readable, msgspec.Struct, frozen=True):
-    """The defaults for requests that do not choose their own."""
+    """The node's default N, R, W and quorum mode."""
 
     n: int = 3
     r: int = 2
@@ -86,34 +86,37 @@ class QuorumSnapshot(Readable, msgspec.Struct, frozen=True):
 
 
 class PeerSnapshot(Readable, msgspec.Struct, frozen=True, kw_only=True):
-    """How a node sees the link to a peer."""
+    """A node's view of its link to a peer."""
 
     reachable: bool = False
     heard_ms: int | None = None
-    """Time since the last message from it; None if there was none."""
+    """Time since the last message from the peer, or None if none has been received."""
 
 
 class MemberBelief(Readable, msgspec.Struct, frozen=True, kw_only=True):
-    """What a node thinks of a member. Of one that left, only state and generation are known."""
+    """A node's view of a member's liveness.
+
+    For a member that has left, only `state` and `generation` are set.
+    """
 
     state: str = ""
     """`up`, `suspect`, `down` or `left`."""
     generation: int = 0
-    """Starts of the member, as far as known."""
+    """The number of times that the member is known to have started."""
     heartbeat: int = 0
-    """The newest heartbeat heard of, by any path."""
+    """The member's newest heartbeat, received directly or through gossip."""
     age_ms: int = 0
-    """Time since that heartbeat was news."""
+    """The age of that heartbeat."""
     phi: float = 0.0
-    """Suspicion by the accrual detector."""
+    """The suspicion level according to the phi accrual failure detector."""
     uuid: str = ""
-    """The member's disk."""
+    """The UUID of the member's disk."""
     observers: tuple[str, ...] = ()
-    """Members that doubt it as well."""
+    """The members that also suspect this member."""
 
 
 class TrafficSnapshot(Readable, msgspec.Struct, frozen=True, kw_only=True):
-    """Totals of one sort of traffic since the process started. Bytes are before encryption."""
+    """Peer or client traffic totals since the process started. Bytes exclude encryption."""
 
     frames_in: int = 0
     frames_out: int = 0
@@ -122,108 +125,108 @@ class TrafficSnapshot(Readable, msgspec.Struct, frozen=True, kw_only=True):
     bytes_in: int = 0
     bytes_out: int = 0
     dropped: dict[str, int] = {}
-    """Messages that were not sent, by reason."""
+    """Number of outgoing messages that were dropped, by reason."""
     malformed: dict[str, int] = {}
-    """Frames that were not handled, by reason."""
+    """Number of incoming frames that were discarded, by reason."""
 
 
 class LinkSnapshot(Readable, msgspec.Struct, frozen=True):
-    """The connection to a peer."""
+    """The state of the connection to a peer."""
 
     connected: bool = False
     connections: int = 0
-    """How often it was opened."""
+    """Number of times that the connection has been established."""
     sent_bytes: int = 0
 
 
 class TransportSnapshot(Readable, msgspec.Struct, frozen=True, kw_only=True):
-    """A node's sockets, and the injected faults that act on them."""
+    """Statistics for a node's sockets and the injected faults that affect them."""
 
     peers: TrafficSnapshot = TrafficSnapshot()
     clients: TrafficSnapshot = TrafficSnapshot()
     links: dict[str, LinkSnapshot] = {}
-    """By peer."""
+    """The connection to each peer, by name."""
     handshakes_accepted: int = 0
     handshakes_failed: int = 0
-    """Connections to peers that did not come about."""
+    """Number of failed handshakes with peers."""
     handshakes_refused: int = 0
-    """Connections without a key that is allowed."""
+    """Number of connections rejected for lack of an authorized key."""
     faults: tuple[str, ...] = ()
-    """Ids of the faults in force."""
+    """The IDs of the active faults."""
     cut_peers: tuple[str, ...] = ()
-    """Peers that a fault cuts off in at least one direction."""
+    """The peers that a fault cuts off in at least one direction."""
     delayed_frames: int = 0
-    """Frames that a fault holds back now."""
+    """Number of frames that a fault is currently delaying."""
     delayed_bytes: int = 0
 
 
 class NodeSnapshot(Readable, msgspec.Struct, kw_only=True):
-    """All that a node says of itself. It is mutable only so that its parts can fill it in."""
+    """A node's complete status. It is mutable only so that each component can fill it in."""
 
     name: str = ""
     pid: int = 0
     nonce: str = ""
-    """Tells this process from any other (`python -m kvctl_node --nonce`)."""
+    """The unique ID of this process (`python -m kvctl_node --nonce`)."""
     storage_uuid: str = ""
-    """The node's disk."""
+    """The UUID of the node's disk."""
     generation: int = 0
-    """Starts of this node."""
+    """The number of times that the node has started."""
     actor_epoch: int = 0
-    """Part of the name under which it mints versions (`kvctl_node.membership.identity`)."""
+    """The epoch of the actor under which the node writes (see `kvctl_node.membership.identity`)."""
     state: str = "ok"
     """`ok`, `corrupt`, `rebuilding`, `read-only`, `joining` or `leaving`."""
     share: float = 0.0
-    """Part of all replicas that it owns, 0 to 1."""
+    """The node's share of all range replicas, from 0 to 1."""
     ring_epoch: int = 0
     ring_hash: str = ""
     quorum: QuorumSnapshot = QuorumSnapshot()
     replicas: dict[str, int] = {}
-    """Copies of each key in each data center; empty where there is one."""
+    """The replication factor per data center. Empty in a single-data-center cluster."""
     peers: dict[str, PeerSnapshot] = {}
     members: dict[str, MemberBelief] = {}
-    """The node's row of the belief matrix; itself included."""
+    """The node's view of each member's liveness, including its own."""
 
     keys: int = 0
-    """Keys it holds a copy of, an estimate."""
+    """Estimated number of keys stored on the node."""
     hints: int = 0
-    """Hints it keeps for others."""
+    """Number of hints that the node stores for other nodes."""
     conflicts: int = 0
-    """Keys with siblings."""
+    """Number of keys that have siblings."""
     conflicts_of: dict[str, int] = {}
-    """The same by the names of their owners, sorted and joined by spaces."""
+    """The same count per replica set, keyed by the sorted, space-separated node names."""
     in_flight: int = 0
-    """Requests it coordinates now."""
+    """Number of unanswered requests that the node is coordinating."""
     stale_requests: int = 0
-    """Requests of peers that were past their deadline, and so not acted on."""
+    """Number of peer requests that were ignored because their deadline had passed."""
     refused_messages: int = 0
-    """Messages of peers that were dropped: malformed inside, stale, or of unknown members."""
+    """Number of peer messages dropped as malformed, stale or sent by an unknown member."""
     clock_correction_ms: int = 0
-    """What it adds to its own clock to follow the other members'."""
+    """The offset that the node adds to its wall clock to match the other members."""
     accepts_writes: bool = True
     storage: StorageStats = StorageStats()
 
     rebuilding: str = ""
-    """Why its data is being rebuilt from its peers; "" if it is not."""
+    """The reason why the node is rebuilding from its peers, or "" if it is not."""
     unproven_partitions: int = 0
-    """Number of partitions in which it counts in no read until they are rebuilt."""
+    """Number of token ranges that are rebuilding, and so do not count toward read quorums."""
     unproven: tuple[int, ...] = ()
-    """The same partitions."""
+    """The token ranges counted in `unproven_partitions`."""
     doubted_copies: int = 0
-    """Copies that replaced damaged ones and were not yet compared."""
+    """Number of records that replaced corrupt ones and that anti-entropy has not yet verified."""
     quarantine_kept: str = ""
-    """Why damaged tables are kept instead of given up; "" if none is."""
+    """The reason why quarantined SSTables cannot be discarded yet, or "" if there is none."""
     screening: str = ""
-    """Why it serves nothing while its old disk is screened; "" if it is not."""
+    """The reason why a stale-disk scrub is blocking requests, or "" if none is running."""
     forgotten_copies_dropped: int = 0
-    """Copies of an old disk whose keys were deleted and forgotten since."""
+    """Number of records that the stale-disk scrub dropped because peers had reaped their keys."""
 
     uptime_s: float = 0.0
     cpu_s: float = 0.0
-    """Processor time, all threads."""
+    """CPU time across all threads."""
     rss_bytes: int = 0
-    """Resident memory."""
+    """Resident set size."""
     huge_page_bytes: int = 0
-    """Always 0: nodes before 0.3.0 moved their heap to large pages."""
+    """Always 0. Before release 0.3.0, nodes moved their heap to huge pages."""
     turns: int = 0
-    """Turns of its loop."""
+    """Number of event loop iterations."""
     transport: TransportSnapshot = TransportSnapshot()

@@ -1,14 +1,14 @@
-"""How the spans of one request are found again, though each node notes only its own.
+"""Trace and span IDs, which link the spans that different nodes record for one request.
 
-An id can say that a request is traced. The client gives such an id to its request, and the
-coordinator then to the messages that come of it. So all nodes know it alike.
+A bit in the request ID marks a request as traced. The client sets the bit, and the coordinator
+copies it to the IDs of the resulting messages, so every node knows that the request is traced.
 
-The id of a span follows from who asked for the work, and under which id. So a node knows the span
-that its own belongs to, and nobody has to tell it.
+A span ID is derived from the sender of a message and the message ID. Each node can therefore
+compute its parent span's ID without any trace context in the message.
 
-    request_span("", 7)               the client's request 7
-    request_span("n1", 9)             what n1 does for it; it asks others by messages of id 9
-    part_span("n1", 9, "n2", "put")   what n2 stores for that
+    request_span_id("", 7)                  the client's request 7
+    request_span_id("n1", 9)                n1's coordination of it, using messages with ID 9
+    replica_span_id("n1", 9, "n2", "put")   n2's write for that message
 """
 
 from __future__ import annotations
@@ -22,43 +22,46 @@ from kvctl_node.protocol.admin_messages import AdminCommand
 from kvctl_node.protocol.otlp import Span
 
 TRACED: Final = 1 << 62
-"""Requests and messages whose ids have this bit are traced."""
+"""The ID bit that marks a request or message as traced."""
 NEXT_ROUND: Final = 1 << 59
-"""Added to the id with which a put goes to its replicas once more. It is the same request."""
+"""The increment that gives each further replication round of a put its own message ID."""
 ROUND_BITS: Final = 7 * NEXT_ROUND
-"""Where an id counts those rounds. All are set in the last one."""
+"""The ID bits that hold the round number. All are set in the last possible round."""
 
 
 def request_span(asker: str, message_id: int) -> str:
-    """The id of the span of who asks others by messages of this id; "" is the client."""
+    """Return the span ID for the sender of the messages with this ID. The client's name is ""."""
     return _digest(8, asker, message_id & ~ROUND_BITS)
 
 
 def part_span(asker: str, message_id: int, node: str, role: str) -> str:
-    """The id of the span of what a node does for one of them."""
+    """Return the span ID for the work that `node` does in response to a message from `sender`."""
     return _digest(8, asker, message_id, node, role)
 
 
 def trace_id(coordinator: str, message_id: int) -> str:
-    """The id of a trace that begins with its coordinator."""
+    """Return the ID of a trace whose root is the coordinator's span."""
     return _digest(16, coordinator, message_id & ~ROUND_BITS)
 
 
-def _digest(size: int, *place: str | int) -> str:
-    return hashlib.blake2b(" ".join(map(str, place)).encode(), digest_size=size).hexdigest()
+def _digest(size: int, *parts: str | int) -> str:
+    return hashlib.blake2b(" ".join(map(str, parts)).encode(), digest_size=size).hexdigest()
 
 
 class TraceRequest(msgspec.Struct, frozen=True):
-    """Note what is done for traced requests, for some seconds from now on, and tell it."""
+    """Arguments for enabling tracing for a few seconds and fetching the spans recorded so far."""
 
 
 class TraceAnswer(msgspec.Struct, frozen=True):
-    """What was noted a moment ago. Times are of the monotonic clock that Python reads, which the
-    processes of a machine share: wrong wall clocks do not move the spans."""
+    """The spans that a node has recently recorded.
+
+    Times come from Python's monotonic clock, which all processes on a host share, so wall-clock
+    skew does not shift the spans.
+    """
 
     spans: list[Span] = []
     is_open: bool = False
-    """Whether this node still coordinates a traced request."""
+    """Whether the node is still coordinating a traced request."""
 
 
 TRACE = AdminCommand("trace", TraceRequest, TraceAnswer)
