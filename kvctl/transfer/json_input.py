@@ -31,7 +31,10 @@ _DESCRIPTIONS = {
 def read_json(
     stream: IO[bytes], options: ReadOptions, report: InputReport, *, is_array: bool
 ) -> Iterator[Entry]:
-    """Yield an entry for each record. `is_array` is True if the input starts with `[`."""
+    """Yield an entry for each record. `is_array` is True if the input starts with `[`.
+
+    Raise `InvalidRequestError` if the options conflict or the format is ambiguous.
+    """
     texts = read_lines(stream)
     first = next(texts, None)
     if first is None:
@@ -49,10 +52,8 @@ def read_json(
             chain(start, texts), lambda text: [parse_object(text, key, options.value)]
         )
         return
-    if report.format == "json" and fields is not None:
-        if "key" in fields or "key_base64" in fields:
-            store_exports.warn_if_encoded(fields, report)
-        elif exporter := store_exports.exporter_of(fields):
+    if report.format == "json" and fields is not None and not fields.keys() & {"key", "key_base64"}:
+        if exporter := store_exports.exporter_of(fields):
             report.format = exporter
         elif not is_array and json_map.is_map(fields):
             # A sequence of such objects is a list of records without a `key` field, not a map.
@@ -68,7 +69,25 @@ def read_json(
         "etcd": partial(store_exports.parse_etcd, report=report),
         "consul": store_exports.parse_consul,
     }
-    yield from _entries(chain(start, texts), parsers[report.format])
+    texts = chain(start, texts)
+    if options.format == "auto" and report.format == "json":
+        texts = _guard_against_exports(texts)
+    yield from _entries(texts, parsers[report.format])
+
+
+def _guard_against_exports(texts: Iterator[Text]) -> Iterator[Text]:
+    """Yield `texts`, but raise `InvalidRequestError` if the first object is from a base64 export.
+
+    Invalid lines before that object, such as log output, store nothing and are passed through.
+    """
+    for line, text in texts:
+        fields = _fields_if_valid(text)
+        if fields is not None:
+            store_exports.reject_undecoded_export(fields)
+            yield line, text
+            break
+        yield line, text
+    yield from texts
 
 
 def _fields_if_valid(text: bytes | None) -> Fields | None:

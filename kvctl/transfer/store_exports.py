@@ -1,11 +1,11 @@
-"""Reads the base64-encoded JSON exports of etcd and Consul.
+"""Readers for the base64-encoded JSON exports of etcd and Consul.
 
     {"header":{...},"kvs":[{"key":"YQ==","value":"MQ==",...}]}    etcdctl get -w json
     [{"key":"a","flags":0,"value":"MQ=="}]                        consul kv export
     [{"Key":"a","Flags":0,"Value":"MQ==",...}]                    Consul's HTTP API
 
-An object with `key` and `value` fields is also a valid kvctl record, so it is decoded only if
-`--format` asks for that. Otherwise it is stored as written, with a warning.
+A pair from `consul kv export`, or an etcd pair without its enclosing response, is also a valid
+kvctl record. A wrong guess would silently store the wrong data, so such input requires `--format`.
 """
 
 from __future__ import annotations
@@ -43,6 +43,8 @@ class _ConsulPair(msgspec.Struct):
 
 _etcd_decoder = msgspec.json.Decoder(_EtcdResponse)
 _consul_decoder = msgspec.json.Decoder(_ConsulPair)
+_optional_string_decoder: msgspec.json.Decoder[str | None] = msgspec.json.Decoder(str | None)
+_CONSUL_ENTERPRISE_FIELDS = frozenset({"namespace", "partition"})
 
 
 def exporter_of(fields: Fields) -> str | None:
@@ -54,12 +56,46 @@ def exporter_of(fields: Fields) -> str | None:
     return "consul" if fields.keys() >= {"Key", "Value", "Flags"} else None
 
 
-def warn_if_encoded(fields: Fields, report: InputReport) -> None:
-    """Add a warning if a kvctl record has the extra fields of an etcd or Consul export."""
-    for marker, store in (("mod_revision", "etcd"), ("flags", "Consul")):
-        if marker in fields and "enc" not in fields:
-            warning = f"the records look like {store}'s base64 export but were not decoded"
-            report.warnings[warning] = f"load them with --format {store.lower()} to decode them"
+def reject_undecoded_export(fields: Fields) -> None:
+    """Raise `InvalidRequestError` if the object is a base64 pair from etcd or Consul."""
+    if _is_etcd_pair(fields):
+        name, description = "etcd", "etcd key-value pairs with base64-encoded keys and values"
+    elif _is_consul_pair(fields):
+        name, description = "consul", "a Consul export with base64-encoded values"
+    else:
+        return
+    raise InvalidRequestError(
+        f"ambiguous format: the input looks like {description}",
+        hint=f"pass `--format {name}` to decode the records, or `--format json` to load them as "
+        "they are",
+    )
+
+
+def _is_etcd_pair(fields: Fields) -> bool:
+    return (
+        fields.keys() >= {"key", "mod_revision"}
+        and "enc" not in fields
+        and _is_base64(fields["key"])
+        and ("value" not in fields or _is_base64(fields["value"]))
+    )
+
+
+def _is_consul_pair(fields: Fields) -> bool:
+    # `flags` is a common field name, so the entire object has to match.
+    return (
+        fields.keys() - _CONSUL_ENTERPRISE_FIELDS == {"key", "flags", "value"}
+        and bytes(fields["flags"]).isdigit()
+        and _is_base64(fields["value"])
+    )
+
+
+def _is_base64(raw: msgspec.Raw) -> bool:
+    """Return whether `raw` is a valid base64 string, or null, which represents an empty value."""
+    try:
+        from_base64("", decoded(raw, _optional_string_decoder) or "", "value")
+    except InvalidRequestError:
+        return False
+    return True
 
 
 def parse_etcd(text: bytes, report: InputReport) -> Iterator[LoadedRecord | InvalidRequestError]:

@@ -100,18 +100,77 @@ def test_json_that_could_be_misread_is_rejected(
     assert named in outcome.stderr
 
 
+@pytest.mark.parametrize("from_file", [False, True], ids=["pipe", "file"])
 @pytest.mark.parametrize(
-    ("content", "name", "key"), [(ETCD_PAIR, "etcd", "YQ=="), (CONSUL, "consul", "a")]
+    ("content", "name", "key"),
+    [
+        (ETCD_PAIR, "etcd", "YQ=="),
+        (f"[{ETCD_PAIR}]", "etcd", "YQ=="),
+        ('{"key":"YQ==","mod_revision":"2","value":"MQ=="}', "etcd", "YQ=="),
+        (CONSUL, "consul", "a"),
+        (json.dumps(json.loads(CONSUL), indent="\t"), "consul", "a"),
+        ('{"key":"a","flags":42,"value":"MQ==","namespace":"n","partition":"p"}', "consul", "a"),
+    ],
 )
 def test_an_export_that_is_also_a_valid_record_is_decoded_only_on_request(
-    content: str, name: str, key: str, kvctl: Command, store: FakeClient
+    content: str,
+    name: str,
+    key: str,
+    from_file: bool,
+    kvctl: Command,
+    store: FakeClient,
+    tmp_path: Path,
 ) -> None:
-    outcome = kvctl("load", stdin=content.encode())
-    assert (outcome.code, values(store)) == (0, {key: "MQ=="})
-    assert f"--format {name}" in outcome.stderr
-    store.objects.clear()
-    assert kvctl("load", "--format", name, stdin=content.encode()).code == 0
+    file = tmp_path / "export.json"
+    file.write_text(content)
+    source, stdin = (str(file), b"") if from_file else ("-", content.encode())
+
+    outcome = kvctl("load", source, stdin=stdin)
+    assert (outcome.code, values(store)) == (2, {})
+    error, hint = outcome.stderr.splitlines()
+    assert "base64" in error
+    assert f"`--format {name}` to decode" in hint
+    assert "`--format json`" in hint
+
+    assert kvctl("load", source, "--format", name, stdin=stdin).code == 0
     assert values(store) == {"a": "1"}
+    store.objects.clear()
+    assert kvctl("load", source, "--format", "json", stdin=stdin).code == 0
+    assert values(store) == {key: "MQ=="}
+
+
+@pytest.mark.parametrize(
+    "first",
+    ['{"key":"dir/","flags":0,"value":""}', '{"key":"Yg==","mod_revision":1}', "exporting..."],
+    ids=["consul folder", "empty etcd value", "log line"],
+)
+def test_an_export_is_recognized_when_its_first_line_has_no_value(
+    first: str, kvctl: Command, store: FakeClient
+) -> None:
+    second = ETCD_PAIR if "mod_revision" in first else CONSUL.strip("[]")
+    outcome = kvctl("load", stdin=f"{first}\n{second}\n".encode())
+    assert (outcome.code, values(store)) == (2, {})
+    assert "`--format json`" in outcome.stderr
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        '{"key":"a","flags":0,"value":"not base64"}',
+        '{"key":"a","flags":["new"],"value":"MQ=="}',
+        '{"key":"a","flags":0,"value":"MQ==","owner":"al"}',
+        '{"key":"a","flags":0,"value":"MQ==","enc":"utf-8"}',
+        '{"key":"user:1","mod_revision":2,"value":"MQ=="}',
+        '{"key":"YQ==","mod_revision":2,"value":"not base64"}',
+        '{"key":"YQ==","mod_revision":2,"value":"MQ==","enc":"utf-8"}',
+    ],
+)
+def test_a_record_that_only_resembles_an_export_is_loaded_as_it_is(
+    content: str, kvctl: Command, store: FakeClient
+) -> None:
+    record = json.loads(content)
+    outcome = kvctl("load", stdin=content.encode())
+    assert (outcome.code, values(store)) == (0, {record["key"]: record["value"]})
 
 
 @pytest.mark.parametrize(
