@@ -1,19 +1,15 @@
-"""A whole cluster in one process: the real `Node` objects on a clock and a network of their own.
+"""The lab (`kvctl lab`): a simulated cluster that the user advances one step at a time.
 
-Nothing waits here, and the same seed gives the same run. Read it in this order:
+The lab runs real `Node` objects in one process, on the simulated clock, network and disks of
+`kvctl.sim`. Nothing waits for real time, and the same seed always produces the same run.
 
-1. `virtual_time`: what happens when, on a clock that jumps from one thing to the next.
-2. `virtual_network`: messages between nodes, which can be late, doubled or lost.
-3. `memory_storage_engine`: a disk in memory. It keeps what was committed, like the real one.
-4. `virtual_hosts`: machines that run a node turn by turn, and die, pause and restart.
-5. `virtual_cluster`: a quiet cluster with a client, in which one thing is broken at a time.
-   `virtual_client`: one with many requests, which `kvctl bench` and listings of keys need.
+* `steps`: the step language, which gives the user control of the network and the clock.
+* `tui`: displays a run on the dashboard.
+* `assertions`: conditions on a run, such as `siblings(cart) > 1`.
+* `search`: finds a sequence of steps that satisfies an assertion.
+* `puzzles`: exercises whose goal is an assertion.
+* `examples`: bundled lab scripts.
+* `cli_emulator`: executes kvctl command lines as lab steps.
 
-`steps` puts its network and its clock into a person's hands, and `screen` shows that on the
-dashboard: `kvctl lab`. `claims` says what became of such a run, and `examples` has some. `shell`
-has kvctl's commands in a run. `search` looks for a way to a claim, and `puzzles` have one as their
-goal.
-
-The scenarios and the simulation of the tests run on it. It is the only part of kvctl that may use
-the inside of the node.
+The lab and the simulator are the only parts of kvctl that may use the node's internals.
 """

@@ -1,9 +1,10 @@
-"""Claims about a run, such as `siblings(cart) > 1`: a number, and what it is compared with.
+"""Assertions about a run, such as `siblings(cart) > 1`, which compare a metric with a number.
 
-A script can demand one (`expect`), `kvctl lab find` looks for a way to one, and each puzzle's goal
-is one.
+Scripts check assertions with `expect`, `kvctl lab find` searches for steps that satisfy one, and
+every puzzle has one as its goal.
 
-1. `claim`: how a claim is written and read. `measures`: the numbers that there are.
-2. `judgement`: what clients were told, judged by the checkers of `kvctl check`.
-3. `client_log`: what clients asked and were told, kept while a run goes on.
+* `parser`: assertion syntax and evaluation.
+* `metrics`: the metrics that assertions can use.
+* `checkers`: runs the `kvctl check` checkers on the client history.
+* `history`: records client requests and replies during a run.
 """

@@ -1,7 +1,7 @@
-"""What clients were told of a key, judged by the checkers of `kvctl check`.
+"""An adapter that runs the `kvctl check` checkers on the lab's client history for one key.
 
-Here it is known which version is whose write. So each write has a name of its own, whatever its
-value, and it is known exactly what it superseded.
+The lab knows which write created each version. Every write therefore gets a unique name, even if
+values repeat, and the set of writes that it superseded is known exactly.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from kvctl_node.protocol.client_messages import (
 def judge(
     log: ClientLog, key: bytes, guarantee: Guarantee, finals: dict[str, bytes] | None = None
 ) -> Finding:
-    """Whether a guarantee was kept for a key. `finals`: what each owner holds in the end."""
+    """Check a guarantee for a key. `finals` maps each primary replica to its final record."""
     account = KeyAccount(MODELS["register"], text_of(key), _Operations(log, key).all(finals or {}))
     if guarantee is Guarantee.DURABILITY:
         return check_durability([account])
@@ -44,11 +44,11 @@ def judge(
         return check_deletes([account])
     if guarantee is Guarantee.RECENCY:
         return check_recency([account])
-    return next(one for one in check_sessions([account]) if one.guarantee is guarantee)
+    return next(finding for finding in check_sessions([account]) if finding.guarantee is guarantee)
 
 
 def describe(violation: Violation) -> str:
-    """Describe a violation that `judge` found, as a clause in the lab's terms."""
+    """Describe a violation from `check_guarantee` as a clause."""
     *_, earlier, read = violation.operations
     if violation.guarantee is Guarantee.DELETES:
         written = violation.operations[0]
@@ -72,41 +72,41 @@ def _values(operation: Operation) -> str:
 
 
 class _Operations:
-    """The operations on one key, as the checkers know them."""
+    """A converter from the logged requests for one key to checker operations."""
 
     def __init__(self, log: ClientLog, key: bytes) -> None:
         self._log = log
-        self._asked = [one for one in log.requests if one.request.key == key]
+        self._asked = [logged for logged in log.requests if logged.request.key == key]
         self._writers = log.writers(key).items()
         self._names: dict[int, str | None] = {}
-        """Put → what its write is called; None: a delete."""
-        for one in self._asked:
-            if isinstance(one.request, ClientPut):
-                self._names[one.request.id] = self._new_name(one.request)
+        """The unique name of each write by request ID, or None for a delete."""
+        for logged in self._asked:
+            if isinstance(logged.request, ClientPut):
+                self._names[logged.request.id] = self._new_name(logged.request)
 
     def _new_name(self, request: ClientPut) -> str | None:
         if request.value is None:
             return None
         name = text = text_of(request.value)
-        times = 1
+        occurrence = 1
         while name in self._names.values():
-            times += 1
-            name = f"{text} ({times})"
+            occurrence += 1
+            name = f"{text} ({occurrence})"
         return name
 
     def all(self, finals: dict[str, bytes]) -> list[Operation]:
-        """In the order in which they began."""
-        operations = [self._operation(one) for one in self._asked]
-        at = self._log.moments
-        for place, (node, content) in enumerate(finals.items()):
-            began = at + 2 * place + 1
+        """Return the operations in invocation order, followed by a final read of each replica."""
+        operations = [self._operation(logged) for logged in self._asked]
+        last_tick = self._log.moments
+        for index, (node, content) in enumerate(finals.items()):
+            began = last_tick + 2 * index + 1
             read = Operation(node, "read", None, None, Outcome.OK, began, began + 1, final=True)
             operations.append(self._with_answer(read, content))
         return operations
 
     def _operation(self, asked: LoggedRequest) -> Operation:
-        request, answer = asked.request, self._log.replies.get(asked.request.id)
-        outcome = _outcome(request, answer)
+        request, logged_reply = asked.request, self._log.replies.get(asked.request.id)
+        outcome = _outcome(request, logged_reply)
         operation = Operation(
             process=asked.client,
             f="read",
@@ -114,10 +114,10 @@ class _Operations:
             value=None,
             outcome=outcome,
             invoked=asked.at,
-            completed=None if answer is None or outcome is Outcome.INFO else answer.at,
+            completed=None if logged_reply is None or outcome is Outcome.INFO else logged_reply.at,
             node=asked.node,
         )
-        reply = None if answer is None else answer.reply
+        reply = None if logged_reply is None else logged_reply.reply
         if isinstance(request, ClientGet):
             return self._with_answer(
                 operation, reply.content if isinstance(reply, GetDone) else b""
@@ -131,7 +131,9 @@ class _Operations:
 
     def _with_answer(self, read: Operation, content: bytes) -> Operation:
         versions = decode_object(content).versions if content else ()
-        names = tuple(self._names.get(one.sequence, text_of(one.value)) for one in versions)
+        names = tuple(
+            self._names.get(version.sequence, text_of(version.value)) for version in versions
+        )
         if len(names) > 1:
             return _changed(read, siblings=names)
         return _changed(read, value=names[0] if names else None)
@@ -139,7 +141,7 @@ class _Operations:
     def _superseded_by(
         self, request: ClientPut, reply: PutDone | None
     ) -> tuple[str | None, ...] | None:
-        """The writes that a put superseded; None if nobody was told."""
+        """Return the names of the writes that a put superseded, or None if they are unknown."""
         if request.kind == PutKind.BLIND:
             return ()
         if reply is None:
@@ -158,5 +160,5 @@ def _outcome(request: ClientPut | ClientGet, answer: LoggedReply | None) -> Outc
         return Outcome.INFO
     if not isinstance(answer.reply, Failed):
         return Outcome.OK
-    was_unanswered = isinstance(request, ClientPut) and request.attempt > 0
-    return Outcome.FAIL if answer.is_refusal and not was_unanswered else Outcome.INFO
+    is_retry = isinstance(request, ClientPut) and request.attempt > 0
+    return Outcome.FAIL if answer.is_refusal and not is_retry else Outcome.INFO

@@ -1,4 +1,4 @@
-"""What clients asked and were told in a run, in order, and which version is whose write."""
+"""The client history of a run: requests, replies, and the write that created each version."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientRepl
 
 
 class LoggedRequest(NamedTuple):
-    """A request, and the moment in which a node got it."""
+    """A client request and the logical time at which a node received it."""
 
     request: ClientPut | ClientGet
     client: str
     node: str
     at: int
     at_ms: int
-    """The same on the wall clock, which may stand still for a while."""
+    """The wall-clock time, which several consecutive events can share."""
 
 
 class LoggedReply(NamedTuple):
-    """An answer, and its moment."""
+    """A reply and the logical and wall-clock times at which it was sent."""
 
     reply: ClientReply
     at: int
@@ -32,58 +32,58 @@ class LoggedReply(NamedTuple):
 
     @property
     def is_refusal(self) -> bool:
-        """Whether the request was certainly not applied."""
+        """True if the request was definitely not applied."""
         return isinstance(self.reply, Failed) and self.reply.kind != FailureKind.INDETERMINATE
 
 
 class ClientLog:
-    """All requests and answers of a run. Their moments are numbers that only grow."""
+    """All requests and replies of a run, ordered by a strictly increasing logical clock."""
 
     def __init__(self) -> None:
         self.requests: list[LoggedRequest] = []
         self.replies: dict[int, LoggedReply] = {}
-        """By the ids of their requests."""
+        """Replies by request ID."""
         self.stored: dict[bytes, list[bytes]] = {}
-        """Key → all copies that disks have stored."""
+        """Every encoded record that any node has committed, by key."""
         self._firsts: dict[int, int] = {}
-        """Put that was sent again → the place of its first attempt: both are one request."""
+        """For each request ID, the index of its first attempt. Retries of a put share one entry."""
         self.moments = 0
 
     def on_request(
         self, client: str, node: str, request: ClientPut | ClientGet, at_ms: int
     ) -> None:
-        """A node gets a request."""
-        place = len(self.requests)
+        """Record that a node received a request. Merge a retried put into its first attempt."""
+        index = len(self.requests)
         if isinstance(request, ClientPut) and request.id != request.sequence:
-            place = self._firsts[request.sequence]
-            first = self.requests[place]
-            again = replace(request, id=first.request.id)
-            self.requests[place] = first._replace(request=again, node=node)
-            if self._has_failed(again.id):
-                del self.replies[again.id]
+            index = self._firsts[request.sequence]
+            first = self.requests[index]
+            retry = replace(request, id=first.request.id)
+            self.requests[index] = first._replace(request=retry, node=node)
+            if self._has_failed(retry.id):
+                del self.replies[retry.id]
         else:
             self.requests.append(LoggedRequest(request, client, node, self._next(), at_ms))
-        self._firsts[request.id] = place
+        self._firsts[request.id] = index
 
     def on_reply(self, reply: ClientReply, at_ms: int) -> None:
-        """A node answers. What was done once is done."""
+        """Record a reply. A later reply can replace a failure, but never a success."""
         if reply.id in self._firsts:
-            asked = self.requests[self._firsts[reply.id]].request
-            if asked.id not in self.replies or self._has_failed(asked.id):
-                self.replies[asked.id] = LoggedReply(reply, self._next(), at_ms)
+            request = self.requests[self._firsts[reply.id]].request
+            if request.id not in self.replies or self._has_failed(request.id):
+                self.replies[request.id] = LoggedReply(reply, self._next(), at_ms)
 
     def last_of(self, client: str) -> LoggedRequest | None:
-        """What a client asked last."""
-        return next((one for one in reversed(self.requests) if one.client == client), None)
+        """Return the client's most recent request, or None."""
+        return next((logged for logged in reversed(self.requests) if logged.client == client), None)
 
     def _has_failed(self, request_id: int) -> bool:
-        answer = self.replies.get(request_id)
-        return answer is not None and isinstance(answer.reply, Failed)
+        logged = self.replies.get(request_id)
+        return logged is not None and isinstance(logged.reply, Failed)
 
     def writers(self, key: bytes) -> dict[Dot, int]:
-        """Version of a key → the id of the put that made it."""
-        copies = [decode_object(content) for content in {*self.stored.get(key, ())} if content]
-        return {one.dot: one.sequence for copy in copies for one in copy.siblings}
+        """Map the dot of each version of a key to the ID of the put that created it."""
+        records = [decode_object(content) for content in {*self.stored.get(key, ())} if content]
+        return {sibling.dot: sibling.sequence for record in records for sibling in record.siblings}
 
     def _next(self) -> int:
         self.moments += 1

@@ -1,7 +1,8 @@
-"""The numbers of a run that a claim can be about, each with what it comes from.
+"""The metrics that assertions can test, each reported with an explanation of its value.
 
-Some are known only once all has settled, as in `kvctl check`: every node runs, no link is cut,
-nothing is under way, and all owners of the key hold the same. Until then no claim about them holds.
+As in `kvctl check`, some metrics are defined only after the cluster converges: every node is
+running, no link is cut, no data is in flight, and all primary replicas of the key agree. Until
+then, every assertion about such a metric fails.
 """
 
 from __future__ import annotations
@@ -21,23 +22,23 @@ from kvctl_node.ring.partitioner import partition_of
 
 
 class Measured(NamedTuple):
-    """A number, and a clause that tells where it comes from."""
+    """The value of a metric, and a clause that explains it."""
 
     number: float | None
-    """None: nobody can know it yet."""
+    """The value, or None if the cluster has not converged yet."""
     why: str
 
 
 class Measure(NamedTuple):
-    """Something that can be counted."""
+    """The definition of a metric: its syntax, help summary and implementation."""
 
     usage: str
     summary: str
     take: Callable[[WatchedCluster, str, str], Measured]
-    """From the cluster, what stands in the brackets, and who is named by `by`, if anybody."""
+    """Takes the cluster, the argument in parentheses, and the node after `by` (or "")."""
 
     is_final: bool = False
-    """Whether it counts only once all has settled."""
+    """True if the metric is defined only after the cluster converges."""
 
     @property
     def word(self) -> str:
@@ -45,7 +46,7 @@ class Measure(NamedTuple):
 
     @property
     def is_of_node(self) -> bool:
-        """Whether a node stands in the brackets, and not a key."""
+        """True if the metric's argument is a node, False if it is a key."""
         return "(NODE)" in self.usage
 
     @property
@@ -53,7 +54,7 @@ class Measure(NamedTuple):
         return "[by NODE]" in self.usage
 
 
-# ---------------------------------------------------------------- what clients see
+# ---------------------------------------------------------------- client-visible metrics
 
 
 _ANOMALIES: Final = {
@@ -65,7 +66,7 @@ _ANOMALIES: Final = {
 
 
 def _violations(guarantee: Guarantee) -> Callable[[WatchedCluster, str, str], Measured]:
-    """How often a guarantee was broken, at any time."""
+    """Return a metric function that counts violations of a guarantee at any point in a run."""
 
     def count(cluster: WatchedCluster, key: str, _: str) -> Measured:
         return _judged(cluster, key, guarantee, {})
@@ -74,12 +75,12 @@ def _violations(guarantee: Guarantee) -> Callable[[WatchedCluster, str, str], Me
 
 
 def _final_violations(guarantee: Guarantee) -> Callable[[WatchedCluster, str, str], Measured]:
-    """The same for a guarantee about what is left in the end."""
+    """Return a metric function that counts violations in the converged state."""
 
     def count(cluster: WatchedCluster, key: str, _: str) -> Measured:
-        why = _unsettled(cluster, key.encode())
-        if why:
-            return Measured(None, why)
+        reason = _unsettled(cluster, key.encode())
+        if reason:
+            return Measured(None, reason)
         return _judged(cluster, key, guarantee, _copies(cluster, key.encode()))
 
     return count
@@ -95,19 +96,19 @@ def _judged(
 
 
 def _copies(cluster: WatchedCluster, key: bytes) -> dict[str, bytes]:
-    """What the disk of each owner holds."""
-    owners = cluster.ring.owners_of(partition_of(key, cluster.config.partitions))
-    return {name: cluster.copy_at(name, key) for name in owners}
+    """Return the encoded record that each primary replica stores for a key."""
+    primaries = cluster.ring.owners_of(partition_of(key, cluster.config.partitions))
+    return {name: cluster.copy_at(name, key) for name in primaries}
 
 
 def _unsettled(cluster: WatchedCluster, key: bytes) -> str:
-    """What may still change a key, as a clause; "" if nothing."""
+    """Return a clause that explains why a key has not converged, or "" if it has."""
     for host in cluster.hosts.values():
         if host.node is None and not host.retired:
             return f"{host.name} is down"
     if cluster.faults:
         return "some links are still cut"
-    waiting = [one for one in cluster.air.flights if one.told.kind.group in _CARRYING]
+    waiting = [flight for flight in cluster.air.flights if flight.told.kind.group in _CARRYING]
     if waiting:
         return f"{waiting[0].name} is still in flight"
     for host in cluster.hosts.values():
@@ -115,56 +116,56 @@ def _unsettled(cluster: WatchedCluster, key: bytes) -> str:
             return f"{host.name} still holds a hint"
         if host.node is not None and host.node.parts.replica.unproven:
             return f"{host.name} is still rebuilding (try `settle 10s`)"
-    copies = _copies(cluster, key)
-    if len(set(copies.values())) > 1:
-        told = [f"{name} has {copy_text(content)}" for name, content in copies.items()]
-        return f"the replicas differ ({', '.join(told)})"
+    records = _copies(cluster, key)
+    if len(set(records.values())) > 1:
+        descriptions = [f"{name} has {copy_text(content)}" for name, content in records.items()]
+        return f"the replicas differ ({', '.join(descriptions)})"
     return ""
 
 
 _CARRYING = (REQUESTS, HINTS, MERKLE)
-"""Messages that may bring a copy."""
+"""The message groups that can carry records."""
 
 
 def _siblings(cluster: WatchedCluster, key: str, _: str) -> Measured:
-    most, why = 0, f"no node stores {key}"
+    max_count, reason = 0, f"no node stores {key}"
     for name in cluster.hosts:
         content = cluster.copy_at(name, key.encode())
         count = len(decode_object(content).versions) if content else 0
-        if count > most:
-            most, why = count, f"{name} has {key} = {copy_text(content)}"
-    return Measured(most, why)
+        if count > max_count:
+            max_count, reason = count, f"{name} has {key} = {copy_text(content)}"
+    return Measured(max_count, reason)
 
 
 def _clients(cluster: WatchedCluster, key: str, _: str) -> Measured:
     writers = dict.fromkeys(
-        one.client
-        for one in cluster.log.requests
-        if isinstance(one.request, ClientPut) and one.request.key == key.encode()
+        logged.client
+        for logged in cluster.log.requests
+        if isinstance(logged.request, ClientPut) and logged.request.key == key.encode()
     )
     return Measured(len(writers), f"{listed(writers or ['no client'])} wrote {key}")
 
 
-# ---------------------------------------------------------------- what nodes believe
+# ---------------------------------------------------------------- failure detection metrics
 
 
 def _believing_down(cluster: WatchedCluster, name: str) -> list[str]:
-    """Those who take a node for down."""
-    found = []
-    for other in cluster.running():
-        if other != name:
-            now = cluster.now_of(cluster.hosts[other])
-            belief = cluster.node(other).beliefs(now).get(name)
-            if belief is not None and belief.state == "down":
-                found.append(other)
-    return found
+    """Return the running nodes that consider `name` down."""
+    observers = []
+    for observer in cluster.running():
+        if observer != name:
+            now = cluster.now_of(cluster.hosts[observer])
+            liveness = cluster.node(observer).beliefs(now).get(name)
+            if liveness is not None and liveness.state == "down":
+                observers.append(observer)
+    return observers
 
 
 def _down(cluster: WatchedCluster, name: str, witness: str) -> Measured:
-    found = [one for one in _believing_down(cluster, name) if witness in ("", one)]
-    if witness and not found:
+    observers = [node for node in _believing_down(cluster, name) if witness in ("", node)]
+    if witness and not observers:
         return Measured(0, f"{witness} does not consider {name} down")
-    return Measured(len(found), _considered_down(name, found))
+    return Measured(len(observers), _considered_down(name, observers))
 
 
 def _considered_down(name: str, observers: list[str]) -> str:
@@ -179,12 +180,12 @@ def _runs(cluster: WatchedCluster, name: str, _: str) -> Measured:
 def _unnoticed(cluster: WatchedCluster, name: str, _: str) -> Measured:
     if cluster.hosts[name].node is not None:
         return Measured(0, f"{name} is running")
-    dead = [one for one in cluster.hosts if one != name and cluster.hosts[one].node is None]
+    dead = [other for other in cluster.hosts if other != name and cluster.hosts[other].node is None]
     if dead:
         return Measured(0, f"{listed(dead)} must be running to observe {name}")
-    knowing = _believing_down(cluster, name)
-    if knowing:
-        return Measured(0, _considered_down(name, knowing))
+    observers = _believing_down(cluster, name)
+    if observers:
+        return Measured(0, _considered_down(name, observers))
     seconds = cluster.time_s - cluster.hosts[name].ended_s
     return Measured(
         round(seconds, 3), f"{name} crashed {seconds:.0f}s ago and has not been marked down"
@@ -192,34 +193,36 @@ def _unnoticed(cluster: WatchedCluster, name: str, _: str) -> Measured:
 
 
 def _late_hints(cluster: WatchedCluster, name: str, _: str) -> Measured:
-    """Writes from before the node had another disk, that came to it as hints afterwards."""
-    disk, began_ms, late = None, 0, 0
+    """Count the hinted writes that predate a node's disk wipe but were delivered after it."""
+    disk, wiped_ms, late = None, 0, 0
     for event in cluster.node_events:
         if event.kind == "node_started" and event.node == name:
             if disk not in (None, event.fields["storage_uuid"]):
-                began_ms = event.at_ms
+                wiped_ms = event.at_ms
             disk = event.fields["storage_uuid"]
         elif event.kind == "hint_delivered" and event.fields["target"] == name:
             keys = event.fields["keys"]
-            late += sum(_last_written_ms(cluster, key) < began_ms for key in keys)
+            late += sum(_last_written_ms(cluster, key) < wiped_ms for key in keys)
     if not late:
-        why = "has received no hints from before the wipe" if began_ms else "has its original disk"
-        return Measured(0, f"{name} {why}")
+        reason = (
+            "has received no hints from before the wipe" if wiped_ms else "has its original disk"
+        )
+        return Measured(0, f"{name} {reason}")
     return Measured(late, f"{name} received {counted(late, 'hint')} from before its disk was wiped")
 
 
 def _last_written_ms(cluster: WatchedCluster, key: str) -> int:
     written = [
-        one.at_ms
-        for one in cluster.log.requests
-        if isinstance(one.request, ClientPut) and one.request.key == key.encode()
+        logged.at_ms
+        for logged in cluster.log.requests
+        if isinstance(logged.request, ClientPut) and logged.request.key == key.encode()
     ]
     return max(written, default=0)
 
 
 MEASURES: Final[dict[str, Measure]] = {
-    one.word: one
-    for one in (
+    metric.word: metric
+    for metric in (
         Measure("siblings(KEY)", "the most versions of the key on any one node", _siblings),
         Measure(
             "lost(KEY)",
@@ -258,12 +261,12 @@ MEASURES: Final[dict[str, Measure]] = {
         ),
     )
 }
-"""All of them, by their words."""
+"""Metric definitions by name."""
 
 
 def measure(cluster: WatchedCluster, word: str, about: str, witness: str) -> Measured:
-    """Take a number. Raises `StoreError` if there is no such node."""
-    one = MEASURES[word]
-    names = [about] if one.is_of_node else []
+    """Compute a metric. Raise `StoreError` if an argument names an unknown node."""
+    metric = MEASURES[word]
+    names = [about] if metric.is_of_node else []
     check_names(list(cluster.hosts), [*names, *([witness] if witness else [])])
-    return one.take(cluster, about, witness)
+    return metric.take(cluster, about, witness)

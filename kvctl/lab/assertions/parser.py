@@ -1,7 +1,7 @@
-"""How a claim is written: numbers of a run, and what they are compared with.
+"""Parsing and evaluation of assertions, which compare metrics of a run with numbers.
 
 siblings(cart) > 1
-lost(cart)                                  the same as lost(cart) > 0
+lost(cart)                                  short for lost(cart) > 0
 down(n2) by n1
 siblings(cart) > 1 and clients(cart) = 1
 """
@@ -32,21 +32,21 @@ _SIGNS: Final[dict[str, Callable[[float, float], bool]]] = {
 
 
 class ClaimError(InvalidRequestError):
-    """This is no claim."""
+    """An assertion is malformed or names an unknown metric."""
 
 
 class Part(NamedTuple):
-    """One number, and what it is compared with."""
+    """A comparison between one metric and a number."""
 
     word: str
     about: str
     witness: str = ""
-    """Who stands behind `by`."""
+    """The node named after `by`, or ""."""
     sign: str = ">"
     number: int = 0
 
     def missing(self, measured: Measured) -> str:
-        """Why it does not hold, "" if it does."""
+        """Explain why the condition does not hold, or return "" if it holds."""
         if measured.number is None:
             return f"{self} cannot be evaluated until the cluster converges: {measured.why}"
         if _SIGNS[self.sign](measured.number, self.number):
@@ -59,72 +59,74 @@ class Part(NamedTuple):
 
 
 class Finding(NamedTuple):
-    """What became of a claim in a run."""
+    """The result of evaluating an assertion against a run."""
 
     holds: bool
     why: str
-    """A clause without a final period: what makes it true, or what is missing."""
+    """A clause, without a final period, that explains why the assertion holds or fails."""
 
 
 class Claim(NamedTuple):
-    """What is said of a run: all parts have to hold."""
+    """A list of conditions that must all hold."""
 
     text: str
     parts: tuple[Part, ...]
 
     @property
     def keys(self) -> list[str]:
-        """The keys that it names."""
+        """The keys that the assertion mentions."""
         return self._named(are_nodes=False)
 
     @property
     def nodes(self) -> list[str]:
-        """The nodes that it names, but for those that believe something."""
+        """The nodes that the assertion mentions, excluding observers named after `by`."""
         return self._named(are_nodes=True)
 
     def _named(self, *, are_nodes: bool) -> list[str]:
-        of_nodes = [MEASURES[part.word].is_of_node for part in self.parts]
-        named = zip(self.parts, of_nodes, strict=True)
-        return list(dict.fromkeys(part.about for part, one in named if one is are_nodes))
+        takes_node = [MEASURES[condition.word].is_of_node for condition in self.parts]
+        pairs = zip(self.parts, takes_node, strict=True)
+        return list(
+            dict.fromkeys(condition.about for condition, is_node in pairs if is_node is are_nodes)
+        )
 
     @property
     def is_final(self) -> bool:
-        """Whether it counts only once all has settled."""
-        return any(MEASURES[part.word].is_final for part in self.parts)
+        """True if the assertion can be evaluated only after the cluster converges."""
+        return any(MEASURES[condition.word].is_final for condition in self.parts)
 
     def look(self, cluster: WatchedCluster) -> Finding:
-        """Whether it holds now. Raises `StoreError` if it names a node that does not exist."""
-        found = []
-        for part in self.parts:
-            measured = measure(cluster, part.word, part.about, part.witness)
-            missing = part.missing(measured)
-            if missing:
-                return Finding(False, missing)
-            found.append(measured.why)
-        return Finding(True, "; ".join(found))
+        """Evaluate the assertion. Raise `StoreError` if it names an unknown node."""
+        reasons = []
+        for condition in self.parts:
+            measured = measure(cluster, condition.word, condition.about, condition.witness)
+            failure = condition.missing(measured)
+            if failure:
+                return Finding(False, failure)
+            reasons.append(measured.why)
+        return Finding(True, "; ".join(reasons))
 
 
 def read_claim(text: str) -> Claim:
-    """Read a claim. Raises `ClaimError`."""
+    """Parse an assertion. Raise `ClaimError` if it is invalid."""
     parts = [_part(part) for part in re.split(r"\s+and\s+", text.strip())]
     return Claim(" ".join(text.split()), tuple(parts))
 
 
 def _part(text: str) -> Part:
-    found = _PART.fullmatch(text.strip())
-    if found is None:
+    match = _PART.fullmatch(text.strip())
+    if match is None:
         raise ClaimError(f"invalid assertion {text!r}", hint=_possible())
-    known = MEASURES.get(found["word"])
-    if known is None:
-        raise ClaimError(f"unknown measure {found['word']!r} in assertion", hint=_possible())
-    if found["witness"] and not known.takes_witness:
-        raise ClaimError(f"{known.usage} does not accept `by NODE`", hint=_possible())
-    number = 0 if found["number"] is None else int(found["number"])
+    metric = MEASURES.get(match["word"])
+    if metric is None:
+        raise ClaimError(f"unknown measure {match['word']!r} in assertion", hint=_possible())
+    if match["witness"] and not metric.takes_witness:
+        raise ClaimError(f"{metric.usage} does not accept `by NODE`", hint=_possible())
+    number = 0 if match["number"] is None else int(match["number"])
     return Part(
-        known.word, found["about"].strip(), found["witness"] or "", found["sign"] or ">", number
+        metric.word, match["about"].strip(), match["witness"] or "", match["sign"] or ">", number
     )
 
 
 def _possible() -> str:
-    usages = ", ".join(one.usage for one in MEASURES.values())
+    usages = ", ".join(metric.usage for metric in MEASURES.values())
     return f"compare one of these measures to a number, as in `siblings(cart) > 1`: {usages}"

@@ -1,6 +1,10 @@
-"""kvctl's commands in a run: the same words, the same JSON, no processes.
+"""An emulator that executes kvctl command lines as lab steps, without starting processes.
 
-Demos are played with them. `shell` has the commands, and takes the steps that each comes to.
-`lab_faults` has those that break the network, `lab_members` those about who belongs to the cluster.
-`outcome` is what a command leaves behind.
+It accepts the same arguments and returns the same JSON as the real CLI, so that demos can run in
+the lab.
+
+* `commands`: the emulator and most of its commands.
+* `faults`: network fault commands.
+* `members`: membership, ring and status commands.
+* `result`: the output and exit code of a command.
 """

@@ -1,10 +1,10 @@
-"""The commands: each takes the steps that do the same, and answers as the real one.
+"""Emulated kvctl commands, which take equivalent lab steps and return the real CLI's output.
 
     kvctl put cart bread --via n1 -o json
     └▶ put cart bread --via n1 --as c4  ▶  settle  ▶  {"key": "cart", "context": "...", ...}
 
-Every request has a client of its own. So the context that a command was given is the one that some
-earlier client got last.
+Every request uses a new client. A `--context` token is therefore always the latest context of an
+earlier client, and can be translated to `--after CLIENT`.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ from kvctl_node.protocol.admin_messages import (
 from kvctl_node.protocol.client_messages import ClientReply, GetDone, PutDone
 
 ANSWER_S_MAX = 10.0
-"""No request takes longer."""
+"""An upper bound on the simulated duration of any request."""
 WAIT_S_MAX = 120.0
 _PLACE = "[--via NODE] [--mode MODE] [--level LEVEL] [--dc DC]"
 _WRITE = f"{_PLACE} [-w N] [--context TOKEN] [--blind]"
@@ -56,7 +56,10 @@ _EVENTS = "[--kind KIND] [--key KEY] [--node NODE]"
 
 
 class LabShell:
-    """Runs commands in a run. Its steps are taken by whoever shows it."""
+    """An executor of kvctl command lines against a lab run.
+
+    A UI can pass `take` to execute and display the resulting steps itself.
+    """
 
     def __init__(self, run: Run, take: Callable[[str], object] | None = None) -> None:
         self.run = run
@@ -88,7 +91,7 @@ class LabShell:
         }
 
     def __call__(self, arguments: Sequence[str], stdin: bytes = b"") -> Outcome:
-        """Run a command line: what stands behind `kvctl`."""
+        """Run a command line, given the arguments after `kvctl`."""
         name, *rest = arguments
         try:
             if name not in self._commands:
@@ -96,16 +99,16 @@ class LabShell:
                     f"`kvctl {name}` is not supported in the lab",
                     hint=f"use one of these commands: {', '.join(self._commands)}",
                 )
-            usage, do = self._commands[name]
-            words = read_words(f"{usage} {_EVERYWHERE}", rest)
+            usage, handler = self._commands[name]
+            args = read_words(f"{usage} {_EVERYWHERE}", rest)
             if stdin:
                 self._load(stdin)
-            return do(words)
+            return handler(args)
         except StoreError as error:
             return failure(error, as_json=wants_json(rest))
 
     def lacks(self, names: Iterable[str]) -> list[str]:
-        """Those of some commands that there are not."""
+        """Return the command names in `names` that the emulator does not implement."""
         return [name for name in dict.fromkeys(names) if name not in self._commands]
 
     # ------------------------------------------------------------ requests
@@ -132,11 +135,11 @@ class LabShell:
         return Outcome([result.to_json()], text, int(code), explained)
 
     def _copies(self, key: str, nodes: Sequence[str]) -> Iterator[str]:
-        """What each of these nodes holds, as a sentence."""
+        """Yield a sentence for each node that describes its record for the key."""
         for name in nodes:
-            copy = self.run.cluster.copy_at(name, key.encode())
-            is_gone = bool(copy) and is_deleted(copy)
-            yield f"{name} holds {'a tombstone' if is_gone else copy_text(copy)}."
+            content = self.run.cluster.copy_at(name, key.encode())
+            is_tombstone = bool(content) and is_deleted(content)
+            yield f"{name} holds {'a tombstone' if is_tombstone else copy_text(content)}."
 
     def _read(self, key: str, options: dict[str, str]) -> GetResult:
         reply = done(self._ask("get", [key], options), GetDone)
@@ -158,45 +161,45 @@ class LabShell:
         [key] = words.said
         if "value" not in words.options:
             raise InvalidRequestError("`kvctl resolve` requires --value in the lab")
-        seen = self._read(key, {})
-        return self._put(Words([key, words.options["value"]], {"context": seen.context}))
+        current = self._read(key, {})
+        return self._put(Words([key, words.options["value"]], {"context": current.context}))
 
     def _ask(self, verb: str, said: Sequence[str], options: dict[str, str]) -> ClientReply:
-        """Take the step of a request, and let time pass until it is answered."""
+        """Send a request as a step, and advance the run until the reply arrives."""
         self._clients += 1
         options = self._placed(verb, options)
         self._step(verb, *said, *_shown(options), "--as", f"c{self._clients}")
         cluster = self.run.cluster
-        asked = cluster.log.requests[-1].request.id
+        request_id = cluster.log.requests[-1].request.id
         end_s = cluster.time_s + ANSWER_S_MAX
-        while asked not in cluster.log.replies and cluster.time_s < end_s:
+        while request_id not in cluster.log.replies and cluster.time_s < end_s:
             self._step("settle" if cluster.air.flights else "time")
         if cluster.air.flights:
             self._step("settle")
-        if asked not in cluster.log.replies:
+        if request_id not in cluster.log.replies:
             raise UnavailableError("no node responded")
-        return cluster.log.replies[asked].reply
+        return cluster.log.replies[request_id].reply
 
     def _placed(self, verb: str, options: dict[str, str]) -> dict[str, str]:
-        """A level stands in the place of W or R, and a data center means one of its nodes."""
+        """Translate `--level` to `-r` or `-w`, and `--dc` to `--via` a node in that data center."""
         options = dict(options)
         if "level" in options:
             options["r" if verb == "get" else "w"] = options.pop("level")
-        center = options.pop("dc", "")
-        if center:
-            names, running = self._named([f"@{center}"]), self.run.cluster.running()
+        dc = options.pop("dc", "")
+        if dc:
+            names, running = self._named([f"@{dc}"]), self.run.cluster.running()
             options["via"] = next((name for name in names if name in running), names[0])
         return options
 
     def _who_got(self, key: str, token: str) -> str:
-        """The client that got this context last."""
+        """Return the client whose latest causal context for `key` is `token`."""
         for (client, seen_key), seen in self.run.cluster.seen.items():
             if seen_key == key.encode() and token_to_text(seen) == token:
                 return client
         raise InvalidRequestError("the causal context was not returned by any request in this run")
 
     def _scan(self, words: Words) -> Outcome:
-        """The keys; nobody has asked for values yet."""
+        """List keys. Values are not supported because no demo needs them."""
         if "keys-only" not in words.options:
             raise InvalidRequestError("`kvctl scan` requires --keys-only in the lab")
         self._step("scan", *words.said)
@@ -213,13 +216,13 @@ class LabShell:
         )
 
     def _load(self, stdin: bytes) -> None:
-        """Store records, with one step where their numbers are all that tells them apart."""
+        """Write the records, using one `fill` step if they differ only by a counter."""
         records = [msgspec.json.decode(line) for line in stdin.splitlines()]
         count, last = str(len(records)), records[-1]
         key, value = (last[name].replace(count, "$n") for name in ("key", "value"))
         numbered = [
-            {"key": key.replace("$n", str(at)), "value": value.replace("$n", str(at))}
-            for at in range(1, len(records) + 1)
+            {"key": key.replace("$n", str(number)), "value": value.replace("$n", str(number))}
+            for number in range(1, len(records) + 1)
         ]
         if numbered == records:
             self._step("fill", count, key, value)
@@ -228,13 +231,13 @@ class LabShell:
             self._step("put", record["key"], record["value"])
             self._step("settle")
 
-    def _step(self, *words: str) -> None:
-        self._take(" ".join(quoted(word) for word in words))
+    def _step(self, *tokens: str) -> None:
+        self._take(" ".join(quoted(token) for token in tokens))
 
     # ------------------------------------------------------------ nodes
 
     def _named(self, words: Iterable[str]) -> list[str]:
-        """The nodes that are meant, also with commas and `@b`."""
+        """Expand node arguments, including comma-separated lists and `@DC`, to node names."""
         cluster = self.run.cluster
         names = nodes_meant(nodes_by_center(cluster.config), split_list(words))
         return [cluster.existing(name) for name in names]
@@ -246,7 +249,7 @@ class LabShell:
         return Outcome()
 
     def _start(self, words: Words) -> Outcome:
-        """While other nodes stay down, the cluster is never ready."""
+        """Start nodes, then wait for readiness unless some nodes remain down."""
         cluster = self.run.cluster
         for name in self._named(words.said) or cluster.config.names:
             if name not in cluster.running():
@@ -258,13 +261,13 @@ class LabShell:
 
     def _wipe(self, words: Words) -> Outcome:
         [name] = words.said
-        has_run = name in self.run.cluster.running()
+        was_running = name in self.run.cluster.running()
         self._kill(words)
         self._step("wipe", name)
-        return self._start(words) if has_run else Outcome()
+        return self._start(words) if was_running else Outcome()
 
     def _wait(self, words: Words) -> Outcome:
-        """Let everything flow until the condition holds."""
+        """Deliver messages and advance the clock until the condition holds."""
         cluster, [text] = self.run.cluster, words.said
         condition, end_s = parse_condition(text, cluster.config.names), cluster.time_s + WAIT_S_MAX
         while missing := condition(LabNodes(cluster)):
@@ -273,18 +276,18 @@ class LabShell:
             self._step("settle", "500ms")
         return Outcome()
 
-    # ------------------------------------------------------------ looking
+    # ------------------------------------------------------------ inspection
 
     def _where(self, words: Words) -> Outcome:
         [key] = words.said
-        centers = self.run.cluster.config.centers
-        place = place_document(self.run.cluster.ring, key.encode(), centers)
-        return Outcome([place])
+        dcs = self.run.cluster.config.centers
+        placement = place_document(self.run.cluster.ring, key.encode(), dcs)
+        return Outcome([placement])
 
     def _gossip(self, words: Words) -> Outcome:
         rows = LabNodes(self.run.cluster).told(GOSSIP)
         views = {
-            name: {member: BeliefDocument.of(one) for member, one in row.items()}
+            name: {member: BeliefDocument.of(liveness) for member, liveness in row.items()}
             for name, row in rows.items()
         }
         return Outcome([GossipDocument(views)])
@@ -296,8 +299,8 @@ class LabShell:
         return Outcome([hints_document(nodes.told(HINTS), nodes.names)])
 
     def _events(self, words: Words) -> Outcome:
-        given = (words.options.get(one) for one in ("kind", "node"))
-        kinds, nodes = (split_list([one]) if one else [] for one in given)
+        filters = (words.options.get(value) for value in ("kind", "node"))
+        kinds, nodes = (split_list([value]) if value else [] for value in filters)
         key = words.options.get("key")
         events = [
             event.to_document()
@@ -308,24 +311,24 @@ class LabShell:
         ]
         return Outcome(events)
 
-    # ------------------------------------------------------------ comparisons
+    # ------------------------------------------------------------ anti-entropy
 
     def _merkle(self, words: Words) -> Outcome:
-        one, other = words.said
-        self._step("merkle", one, other)
-        return Outcome([self._compared(one, other)])
+        name, peer = words.said
+        self._step("merkle", name, peer)
+        return Outcome([self._compared(name, peer)])
 
     def _repair(self, words: Words) -> Outcome:
         [name] = words.said
         rows = []
-        for other in self.run.cluster.running():
-            if other != name:
-                self._step("repair", name, other)
-                rows.append(self._compared(name, other))
+        for peer in self.run.cluster.running():
+            if peer != name:
+                self._step("repair", name, peer)
+                rows.append(self._compared(name, peer))
         return Outcome([RepairDocument(tuple(rows))])
 
     def _compared(self, one: str, other: str) -> ComparisonRow:
-        """The row of the last comparison, when it is finished."""
+        """Wait for the latest anti-entropy exchange between two nodes and return its status."""
         while True:
             self._step("settle", "1s")
             pairs = LabNodes(self.run.cluster).ask_one(one, REPAIR_STATUS, SessionsRequest()).pairs
@@ -338,7 +341,7 @@ _OF_OUTPUT = ("o", "output", "timeout")
 
 
 def _shown(options: Mapping[str, str]) -> Iterator[str]:
-    """The options of a step, as they are written."""
+    """Yield parsed options as step arguments, omitting those that only the CLI accepts."""
     for name, value in options.items():
         if name not in _OF_OUTPUT:
             yield f"-{name}" if len(name) == 1 else f"--{name}"

@@ -1,4 +1,4 @@
-"""The commands that break the network of a run, and heal it."""
+"""Emulated commands that inject, list and heal network faults."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ Command = tuple[str, Callable[[Words], Outcome]]
 
 
 class LabFaults:
-    """Each takes a step that cuts links, or heals them."""
+    """The `partition`, `isolate`, `link`, `faults` and `heal` commands."""
 
     def __init__(self, run: Run, step: Callable[..., None]) -> None:
-        """`step` takes the step that has these words."""
+        """Bind the commands to a run. `step` takes a step's tokens and executes it."""
         self._run, self._step = run, step
 
     def commands(self) -> Mapping[str, Command]:
-        """By name, with their usage."""
+        """Map each command name to its usage string and handler."""
         return {
             "partition": ("partition NODE,...", partial(self._cut, "partition")),
             "isolate": ("isolate NODE,...", partial(self._cut, "isolate")),
@@ -47,7 +47,7 @@ class LabFaults:
         config = self._run.cluster.config
         links = LinksMeant.said(kind, words.said).among(config.names, nodes_by_center(config))
         options = ("--kind", words.options["kind"]) if "kind" in words.options else ()
-        self._step("cut", *(f"{one}>{other}" for one, other in links), *options)
+        self._step("cut", *(f"{sender}>{receiver}" for sender, receiver in links), *options)
         fault = replace(self._run.cluster.faults[-1], kind=kind)
         return Outcome([InjectedDocument(**asdict(fault), told=config.names, later=())])
 
@@ -55,7 +55,7 @@ class LabFaults:
         return Outcome([FaultsDocument(tuple(self._run.cluster.faults))])
 
     def _heal(self, words: Words) -> Outcome:
-        healed = [one for one in self._run.cluster.faults if words.said in ([], [one.id])]
+        healed = [fault for fault in self._run.cluster.faults if words.said in ([], [fault.id])]
         if healed:
             self._step("heal", *words.said)
         return Outcome([HealedDocument(tuple(healed), ())])

@@ -1,4 +1,4 @@
-"""Who belongs to the cluster of a run, who owns what, and how that changes."""
+"""Emulated commands that inspect and change cluster membership."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ from kvctl_node.protocol.status import NodeSnapshot
 
 Command = tuple[str, Callable[[Words], Outcome]]
 MOVE_S_MAX = 600.0
-"""How long a change of members may take."""
+"""The limit on the simulated duration of a membership change."""
 _CHANGE = "[--count N] [--dc DC] [--lost] [--plan] [--no-wait]"
 
 
 class LabMembers:
-    """The commands about members."""
+    """The `node`, `ring` and `status` commands."""
 
     def __init__(self, run: Run, step: Callable[..., None]) -> None:
-        """`step` takes the step that has these words."""
+        """Bind the commands to a run. `step` takes a step's tokens and executes it."""
         self._run, self._step = run, step
 
     def commands(self) -> Mapping[str, Command]:
-        """By name, with their usage."""
+        """Map each command name to its usage string and handler."""
         return {
             "node": (f"node WHAT [NODE]... {_CHANGE}", self._node),
             "ring": ("ring", self._ring),
@@ -49,37 +49,37 @@ class LabMembers:
     def _config(self) -> ClusterConfig:
         return self._run.cluster.config
 
-    # ------------------------------------------------------------ changes
+    # ------------------------------------------------------------ membership changes
 
     def _node(self, words: Words) -> Outcome:
-        what, *said = words.said
-        names, gives_up = split_list(said), "lost" in words.options
-        match what, names:
+        action, *node_args = words.said
+        names, force = split_list(node_args), "lost" in words.options
+        match action, names:
             case "changes", []:
                 changes = self._changes()
                 code = ExitCode.DONE if changes.is_at_rest else ExitCode.NO
                 return Outcome([changes], code=int(code))
             case "add", _:
-                count, center = words.number("count") or 1, words.options.get("dc", "")
-                wanted = joining(self._config, names, count=count, dc=center)
-                step = ["add", *(one.name for one in wanted.joining)]
-                step += ["--dc", center] if center else []
+                count, dc = words.number("count") or 1, words.options.get("dc", "")
+                change = joining(self._config, names, count=count, dc=dc)
+                step = ["add", *(spec.name for spec in change.joining)]
+                step += ["--dc", dc] if dc else []
             case "rm", [_, *_]:
-                wanted, step = leaving(self._config, names, gives_up=gives_up), ["remove", *names]
+                change, step = leaving(self._config, names, gives_up=force), ["remove", *names]
             case "replace", [name]:
-                wanted, step = replacing(self._config, name, gives_up=gives_up), ["replace", name]
+                change, step = replacing(self._config, name, gives_up=force), ["replace", name]
             case _:
                 raise InvalidRequestError(
                     f"`kvctl node {' '.join(words.said)}` is not supported in the lab",
                     hint="use `node add`, `node rm NODE`, `node replace NODE` or `node changes`",
                 )
-        return self._change(wanted, [*step, *(["--lost"] if gives_up else [])], words)
+        return self._change(change, [*step, *(["--lost"] if force else [])], words)
 
     def _change(self, wanted: WantedChange, step: list[str], words: Words) -> Outcome:
-        """Plan it or carry it out, and wait until all is moved, as far as it is asked for."""
+        """Plan or start a membership change. Wait for it unless `--plan` or `--no-wait` is set."""
         cluster = self._run.cluster
-        before, given_up = cluster.quorum, wanted.leaving if wanted.gives_up else ()
-        lost = partitions_without(cluster.ring, given_up)
+        before, force_removed = cluster.quorum, wanted.leaving if wanted.gives_up else ()
+        lost = partitions_without(cluster.ring, force_removed)
         self._step(*step, *(["--plan"] if "plan" in words.options else []))
         if not {"plan", "no-wait"} & words.options.keys():
             self._see_through(wanted)
@@ -89,7 +89,7 @@ class LabMembers:
         return Outcome([PlanDocument.of(plan, before, lost, None if lost else 0)])
 
     def _see_through(self, wanted: WantedChange) -> None:
-        """Let everything flow until nothing is pending, and who has left is gone."""
+        """Advance the run until streaming has finished and the leaving nodes are gone."""
         cluster = self._run.cluster
         end_s = cluster.time_s + MOVE_S_MAX
         while not self._changes().is_at_rest or set(wanted.leaving) & set(self._config.names):
@@ -101,15 +101,17 @@ class LabMembers:
         nodes = LabNodes(self._run.cluster)
         return changes_document(nodes.ask_all(CHANGES, NoArguments()), nodes.names)
 
-    # ------------------------------------------------------------ looking
+    # ------------------------------------------------------------ inspection
 
     def _ring(self, words: Words) -> Outcome:
         return Outcome([ring_document(self._config, self._run.cluster.ring)])
 
     def _status(self, words: Words) -> Outcome:
         cluster, specs = self._run.cluster, self._config.nodes
-        said = LabNodes(cluster).connections.ask_status(self._config.names, timeout_s=0)
-        nodes = tuple(_status_of(one, said.get(one.name), cluster.hosts[one.name]) for one in specs)
+        snapshots = LabNodes(cluster).connections.ask_status(self._config.names, timeout_s=0)
+        nodes = tuple(
+            _status_of(spec, snapshots.get(spec.name), cluster.hosts[spec.name]) for spec in specs
+        )
         document = StatusDocument(
             cluster="lab", quorum=cluster.quorum, epoch=cluster.ring.epoch, nodes=nodes
         )
@@ -117,7 +119,7 @@ class LabMembers:
 
 
 def _status_of(spec: NodeSpec, snapshot: NodeSnapshot | None, host: Host) -> NodeDocument:
-    """A node as it says of itself, or, if it cannot, as its machine shows."""
+    """Build a node's status from its snapshot, or from its host's state if it did not respond."""
     state = DEAD if host.node is None else PAUSED
     if snapshot is not None:
         state = snapshot.state if snapshot.state in (JOINING, LEAVING) else UP

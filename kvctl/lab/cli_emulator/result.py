@@ -1,4 +1,4 @@
-"""What a command leaves behind: an exit code, a JSON document or lines of text, and an error."""
+"""The result of an emulated command."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from kvctl_node.errors import StoreError
 
 
 class Outcome(NamedTuple):
-    """What was printed, and how it ended."""
+    """The output and exit code of an emulated command."""
 
     documents: Sequence[Any] = ()
-    """One for each line of JSON."""
+    """The JSON output, one document per line."""
     text: str = ""
-    """What people read, where no JSON was asked for."""
+    """The plain-text output, used when JSON was not requested."""
     code: int = 0
     stderr: str = ""
 
     def stdout(self, *, as_json: bool) -> bytes:
-        """As the command writes it."""
+        """Return the bytes that the command would write to standard output."""
         if not as_json:
             return self.text.encode()
-        return b"".join(msgspec.json.encode(one) + b"\n" for one in self.documents)
+        return b"".join(msgspec.json.encode(document) + b"\n" for document in self.documents)
 
 
 def failure(error: StoreError, *, as_json: bool) -> Outcome:
-    """How a command ends that raises this."""
+    """Return the result of a command that failed with `error`."""
     code = int(exit_code_of(error))
     if not as_json:
         hint = f"hint: {error.hint}\n" if error.hint else ""
         return Outcome(code=code, stderr=f"error: {error.message}\n{hint}")
-    told = {"code": code, "kind": error.kind, "message": error.message, "hint": error.hint}
-    return Outcome(code=code, stderr=msgspec.json.encode({"error": told}).decode() + "\n")
+    fields = {"code": code, "kind": error.kind, "message": error.message, "hint": error.hint}
+    return Outcome(code=code, stderr=msgspec.json.encode({"error": fields}).decode() + "\n")

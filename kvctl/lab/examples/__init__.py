@@ -1,7 +1,7 @@
-"""Runs that are shipped, as files: each shows one part of the store at work.
+"""Bundled lab scripts, each of which demonstrates one mechanism of the store.
 
-`quorum`, `hint`, `merkle`, `gossip`, `suspicion`, `siblings`, `truncation` and `join`. The first
-line of each says what it shows.
+The scripts are `quorum`, `hint`, `merkle`, `gossip`, `suspicion`, `siblings`, `truncation` and
+`join`. The first line of a script is its summary.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ EXAMPLES = tuple(sorted(path.stem for path in FOLDER.glob("*.lab")))
 
 
 def example_text(name: str) -> str:
-    """The file of this name."""
+    """Return the source of the named example."""
     return (FOLDER / f"{name}.lab").read_text(encoding="utf-8")
 
 
 def summary_of(name: str) -> str:
-    """What it shows."""
+    """Return the one-line summary of the named example."""
     return example_text(name).partition("\n")[0].lstrip("# ")

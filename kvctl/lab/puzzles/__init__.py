@@ -1,5 +1,6 @@
-"""`kvctl lab puzzles`: something to bring about in a run, with a claim as its goal.
+"""Lab puzzles (`kvctl lab puzzles`), in which the user must make an assertion hold.
 
-1. `puzzle`: the files in `library`, each of which is a run that solves its own puzzle.
-2. `attempt`: a person's steps towards the goal. `progress`: what was solved, kept in kvctl's home.
+* `puzzle`: loads the files in `library/`. Each file is a script that solves its own puzzle.
+* `attempt`: the user's run toward the goal.
+* `progress`: solutions and hint counts, stored in the kvctl home directory.
 """

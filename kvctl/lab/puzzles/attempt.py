@@ -1,4 +1,4 @@
-"""Somebody's way to the goal of a puzzle."""
+"""A user's attempt to solve a puzzle."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kvctl.lab.steps.settings import CLUSTER, read_settings
 
 
 class Attempt:
-    """A run of the puzzle's cluster, with a goal."""
+    """A run that enforces a puzzle's rules and tracks its goal."""
 
     def __init__(self, puzzle: Puzzle) -> None:
         self.puzzle = puzzle
@@ -18,27 +18,26 @@ class Attempt:
 
     @property
     def finding(self) -> Finding:
-        """Whether the goal is reached, and what is missing."""
+        """The result of evaluating the puzzle's goal against the current state."""
         return self.puzzle.goal.look(self.run.cluster)
 
     def take(self, line: str) -> Taken | None:
-        """Take a step. Raises `StoreError` if it is not possible, or not allowed here.
+        """Execute a step. Raise `StoreError` if it is impossible or banned in this puzzle.
 
-        Two lines of a file that was saved are no steps: the first, which names the cluster, and
-        the one where it opens.
+        Return None for the `cluster` and `here` lines of a saved script, which are not steps.
         """
-        words = line.split()
-        if words == [HERE]:
+        tokens = line.split()
+        if tokens == [HERE]:
             return None
-        if words[0] == CLUSTER:
-            if read_settings(words[1:]).config != self.run.settings.config:
+        if tokens[0] == CLUSTER:
+            if read_settings(tokens[1:]).config != self.run.settings.config:
                 raise StepError(
                     "the `cluster` line does not match this puzzle's settings",
                     hint=f"remove the line, or use `{self.run.settings.line}`",
                 )
             return None
-        said = {words[0], *(f"-{word.lstrip('-')}" for word in words if word.startswith("-"))}
+        terms = {tokens[0], *(f"-{token.lstrip('-')}" for token in tokens if token.startswith("-"))}
         for banned in self.puzzle.banned:
-            if banned in said or f"-{banned.lstrip('-')}" in said:
+            if banned in terms or f"-{banned.lstrip('-')}" in terms:
                 raise StepError(f"{banned} is not allowed in this puzzle")
         return self.run.take(line)

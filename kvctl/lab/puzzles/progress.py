@@ -1,6 +1,6 @@
-"""Which puzzles somebody has solved, and how many hints were shown: `puzzles.json` in kvctl's home.
+"""Puzzle progress, stored as `puzzles.json` in the kvctl home directory.
 
-Whoever removes the file begins anew.
+Deleting the file resets all progress.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ FILE = "puzzles.json"
 
 
 class Past(msgspec.Struct):
-    """What became of one puzzle so far."""
+    """The user's progress on one puzzle."""
 
     hints: int = 0
-    """How many were shown."""
+    """The number of hints shown so far."""
     solution: list[str] = []
-    """The steps with which it was solved, [] if it was not."""
+    """The steps of the shortest solution, or [] if the puzzle is unsolved."""
 
 
 class Progress:
-    """What is kept; each change is written at once."""
+    """The user's progress on all puzzles. Every change is saved immediately."""
 
     def __init__(self, home: Path | None = None) -> None:
-        """Raises `HomeError` if the file cannot be read."""
+        """Load the progress file. Raise `HomeError` if it is unreadable or corrupt."""
         self._path = (home or home_directory()) / FILE
         self._puzzles: dict[str, Past] = {}
         try:
@@ -48,22 +48,22 @@ class Progress:
             ) from error
 
     def of(self, name: str) -> Past:
-        """What became of a puzzle."""
+        """Return the progress on the named puzzle."""
         return self._puzzles.get(name, Past())
 
     def next_hint(self, puzzle: Puzzle) -> str:
-        """One more hint is shown; after the last they begin again."""
-        past = self._puzzles.setdefault(puzzle.name, Past())
-        place = past.hints % len(puzzle.hints)
-        past.hints += 1
+        """Return the next hint and record that it was shown. Wrap around after the last hint."""
+        record = self._puzzles.setdefault(puzzle.name, Past())
+        index = record.hints % len(puzzle.hints)
+        record.hints += 1
         self._write()
-        return f"hint {place + 1} of {len(puzzle.hints)}: {puzzle.hints[place]}"
+        return f"hint {index + 1} of {len(puzzle.hints)}: {puzzle.hints[index]}"
 
     def solve(self, name: str, steps: list[str]) -> None:
-        """It is solved. The shortest solution is kept."""
-        past = self._puzzles.setdefault(name, Past())
-        if not past.solution or len(steps) < len(past.solution):
-            past.solution = steps
+        """Save a solution if it is the first or the shortest so far."""
+        record = self._puzzles.setdefault(name, Past())
+        if not record.solution or len(steps) < len(record.solution):
+            record.solution = steps
             self._write()
 
     def _write(self) -> None:

@@ -1,17 +1,17 @@
-"""A puzzle: a state that somebody is to bring about.
+"""The puzzle file format and the bundled puzzle library.
 
-Each is a run that solves it, as a file that `kvctl lab --script` plays, too. Its goal is the claim
-in the last line. So whatever steps lead there, they solve it.
+A puzzle file is a lab script that solves the puzzle, so `kvctl lab --script` can also run it. The
+goal is the assertion on the last line, and any sequence of steps that satisfies it is a solution.
 
     # Title
-    # What is to be done.
-    # not allowed: -w set             words that no step may have
-    # hint: A first hint.             as many as are useful, the last one nearly tells
+    # The task.
+    # not allowed: -w set             banned verbs and options
+    # hint: A first hint.             repeatable; the last hint nearly gives the answer
     # phenomenon: a stale read        the standard term, shown when the puzzle is solved
     # cause: Why it happens.          must be true of every solution
     cluster r=1 w=1
 
-    # Why the next step is taken.
+    # The reason for the next step.
     put cart apples
     expect old(cart) > 0
 """
@@ -32,21 +32,21 @@ EXPECT = "expect "
 
 
 class Puzzle(NamedTuple):
-    """A file of the library, read."""
+    """A parsed puzzle file."""
 
     number: int
     name: str
     title: str
     task: str
     banned: tuple[str, ...]
-    """Words that no step may have."""
+    """The verbs and options that steps may not use."""
     hints: tuple[str, ...]
     phenomenon: str
     """The standard term for the goal state, with its article."""
     cause: str
     goal: Claim
     text: str
-    """The whole file, which is a solution."""
+    """The source of the file, which is also the reference solution."""
 
     @property
     def lesson(self) -> tuple[str, str]:
@@ -55,26 +55,26 @@ class Puzzle(NamedTuple):
 
     @property
     def script(self) -> Script:
-        """The run that solves it."""
+        """The reference solution as a parsed script."""
         return read_script(self.text, self.name)
 
     @property
     def solution(self) -> list[str]:
-        """Its steps, with a line that begins with `#` before those that need an explanation."""
+        """The steps of the reference solution, including its `#` comment lines."""
         _, _, body = self.text.partition("\ncluster")
         _, *lines = body.splitlines()
         return [line for line in lines if line]
 
 
 def read_puzzle(name: str, text: str) -> Puzzle:
-    """Read a file of the library."""
+    """Parse a puzzle file. `name` is the file's stem, in the form NUMBER-NAME."""
     head = text.partition("\ncluster")[0].splitlines()
-    title, *more = [line.removeprefix("# ") for line in head]
+    title, *header_lines = [line.removeprefix("# ") for line in head]
     number, _, plain_name = name.partition("-")
     goal = text.rstrip().splitlines()[-1].removeprefix(EXPECT)
 
     def labeled(label: str) -> tuple[str, ...]:
-        return tuple(line.removeprefix(label) for line in more if line.startswith(label))
+        return tuple(line.removeprefix(label) for line in header_lines if line.startswith(label))
 
     [phenomenon], [cause] = labeled(PHENOMENON), labeled(CAUSE)
     return Puzzle(
@@ -82,7 +82,7 @@ def read_puzzle(name: str, text: str) -> Puzzle:
         name=plain_name,
         title=title,
         task=" ".join(
-            line for line in more if not line.startswith((HINT, BANNED, PHENOMENON, CAUSE))
+            line for line in header_lines if not line.startswith((HINT, BANNED, PHENOMENON, CAUSE))
         ),
         banned=tuple(word for line in labeled(BANNED) for word in line.split()),
         hints=labeled(HINT),
@@ -94,18 +94,18 @@ def read_puzzle(name: str, text: str) -> Puzzle:
 
 
 def all_puzzles() -> list[Puzzle]:
-    """All of them, from easy to hard."""
+    """Return the bundled puzzles, ordered from easy to hard."""
     paths = sorted(LIBRARY.glob("*.lab"))
     return [read_puzzle(path.stem, path.read_text(encoding="utf-8")) for path in paths]
 
 
 def puzzle_named(name: str) -> Puzzle:
-    """The puzzle of this name or number. Raises `InvalidRequestError`."""
+    """Return the puzzle with the given name or number, or raise `InvalidRequestError`."""
     puzzles = all_puzzles()
-    for one in puzzles:
-        if name in (one.name, str(one.number)):
-            return one
+    for puzzle in puzzles:
+        if name in (puzzle.name, str(puzzle.number)):
+            return puzzle
     raise InvalidRequestError(
         f"unknown puzzle {name!r}",
-        hint=f"use one of these puzzles: {', '.join(one.name for one in puzzles)}",
+        hint=f"use one of these puzzles: {', '.join(puzzle.name for puzzle in puzzles)}",
     )

@@ -1,6 +1,6 @@
-"""`kvctl lab find`: looks for a way to a claim.
+"""Random search (`kvctl lab find`) for a sequence of steps that satisfies an assertion.
 
-1. `search`: many short runs, until the claim holds in one of them; then a file with few steps.
-2. `random_steps`: what may happen next in such a run.
-3. `shortening`: which steps are not needed.
+* `search`: tries many short runs until the assertion holds in one, then shrinks that run.
+* `random_steps`: generates the steps of those runs.
+* `shrink`: removes unnecessary steps and options.
 """

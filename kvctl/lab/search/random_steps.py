@@ -1,5 +1,4 @@
-"""What may happen next in a run that nobody leads: one of the things that clients, the network and
-machines do, drawn by chance."""
+"""Generation of random client requests, network faults and host failures for a search."""
 
 from __future__ import annotations
 
@@ -11,18 +10,18 @@ from kvctl.lab.steps.in_flight import quoted
 from kvctl.lab.steps.session import Run
 
 CLIENTS = ("", "", " --as ann")
-"""Nearly always it is the same client."""
+"""Client options, weighted toward the default client."""
 DEEDS_MAX = 5
-"""Each run has a few kinds of steps beside puts; with all of them it would rarely get far."""
+"""The limit on step kinds per run, besides `put`. A run that mixes all kinds rarely gets far."""
 
 
 class RandomSteps:
-    """Draws steps for one run."""
+    """A random step generator for one run."""
 
     def __init__(
         self, run: Run, keys: Sequence[str], nodes: Sequence[str], rng: random.Random
     ) -> None:
-        """`keys`: those that clients speak of; `nodes`: those that more happens to."""
+        """Create a generator whose clients use `keys` and whose failures favor `nodes`."""
         self._run = run
         self._keys = [quoted(key) for key in keys]
         self._nodes = [*run.cluster.hosts, *nodes, *nodes]
@@ -31,17 +30,19 @@ class RandomSteps:
         self._deeds = [RandomSteps.put, *rng.sample(DEEDS, rng.randint(1, DEEDS_MAX))]
 
     def first(self) -> list[str]:
-        """Half of the runs begin with a write that counts: only that can be lost, or missed."""
+        """Start half of all runs with an acknowledged write, since only those can be lost or
+        missed.
+        """
         return [self.put(), "settle"] if self._rng.choice((True, False)) else []
 
     def next(self) -> list[str]:
-        """A few steps as lines. They may turn out to be impossible."""
+        """Return the next few steps, which may turn out to be impossible."""
         return self._rng.choice(self._deeds)(self).splitlines()
 
     # ------------------------------------------------------------ clients
 
     def _asked(self) -> str:
-        """Which key, by which node, and who asks."""
+        """Return options that select a random coordinator and client."""
         via = self._rng.choice(self._run.cluster.running() or ["n1"])
         return f"--via {via}{self._rng.choice(CLIENTS)}"
 
@@ -55,7 +56,7 @@ class RandomSteps:
     def delete(self) -> str:
         return f"del {self._rng.choice(self._keys)} {self._asked()}"
 
-    # ------------------------------------------------------------ the network
+    # ------------------------------------------------------------ network
 
     def deliver(self) -> str:
         return self._with_message("deliver")
@@ -67,18 +68,22 @@ class RandomSteps:
         return "drop all" if self._run.cluster.air.flights else ""
 
     def _with_message(self, verb: str) -> str:
-        air = self._run.cluster.air
-        return f"{verb} {air.name_of(self._rng.choice(air.flights))}" if air.flights else ""
+        in_flight = self._run.cluster.air
+        return (
+            f"{verb} {in_flight.name_of(self._rng.choice(in_flight.flights))}"
+            if in_flight.flights
+            else ""
+        )
 
     def cut(self) -> str:
-        one, other = self._rng.sample(list(self._run.cluster.hosts), 2)
-        return f"cut {one} {other}"
+        name, peer = self._rng.sample(list(self._run.cluster.hosts), 2)
+        return f"cut {name} {peer}"
 
     def isolate(self) -> str:
-        """Everybody else on the other side."""
+        """Return a step that partitions one node from all the others."""
         names = list(self._run.cluster.hosts)
-        alone = self._machine()
-        return f"cut {alone} {','.join(name for name in names if name != alone)}"
+        isolated = self._machine()
+        return f"cut {isolated} {','.join(name for name in names if name != isolated)}"
 
     def heal(self) -> str:
         return "heal"
@@ -89,7 +94,7 @@ class RandomSteps:
     def time(self) -> str:
         return "time 10s"
 
-    # ------------------------------------------------------------ machines
+    # ------------------------------------------------------------ hosts
 
     def crash(self) -> str:
         return f"crash {self._machine()}"
@@ -103,7 +108,7 @@ class RandomSteps:
         return f"restart {self._rng.choice(down)}" if down else ""
 
     def lose_disks(self) -> str:
-        """One, or several before anybody can make up for it."""
+        """Return steps that wipe one or more disks, leaving no time to rebuild between wipes."""
         count = self._rng.randint(1, len(self._run.cluster.hosts))
         names = dict.fromkeys(self._rng.sample(self._nodes, count))
         return "\n".join(f"crash {name}\nwipe {name}\nrestart {name}" for name in names)
@@ -128,4 +133,4 @@ DEEDS: Final[tuple[Callable[[RandomSteps], str], ...]] = (
     RandomSteps.restart,
     RandomSteps.lose_disks,
 )
-"""What may happen beside puts."""
+"""The step generators that a run can use in addition to `put`."""

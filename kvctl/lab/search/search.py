@@ -1,7 +1,8 @@
-"""Looks for a way to a claim: many short runs from a seed, then the fewest steps of one of them.
+"""Search for a short run that satisfies an assertion.
 
-If the claim counts only once all has settled, each run ends so. The same seed finds the same
-way, on every machine.
+The search tries many short random runs, and shrinks the first one that succeeds. If the assertion
+requires convergence, every run ends by healing the cluster. The same seed produces the same result
+on every platform.
 """
 
 from __future__ import annotations
@@ -18,38 +19,39 @@ from kvctl.lab.steps.settings import Settings
 from kvctl_node.errors import StoreError
 
 STEPS_MAX = 20
-"""Of a run, beside those that bring everything back."""
+"""The limit on random step draws per run, not counting the final recovery steps."""
 NOTICING_S = 10
-"""In this time nodes change their minds about each other."""
+"""Enough time for nodes to update their liveness views."""
 SETTLING_S = 3
 KEY = "cart"
-"""What clients speak of if the claim names no key."""
+"""The key that clients use if the assertion names none."""
 
 
 class Way(NamedTuple):
-    """What a search has found."""
+    """The outcome of a search and the work that it took."""
 
     run: Run | None
-    """A run that ends where the claim holds; None if there was none."""
+    """A run that ends with the assertion satisfied, or None if the search failed."""
     runs: int
-    """How many were tried."""
+    """The number of runs tried."""
     steps: int
-    """How many steps they had together."""
+    """The total number of steps in those runs."""
 
 
 def find(
     claim: Claim, settings: Settings, runs_max: int, on_step: Callable[[], None] = lambda: None
 ) -> Way:
-    """Search. Raises `StoreError` if the claim names a node that does not exist.
+    """Search for a run that satisfies `assertion`, trying at most `runs_max` runs.
 
-    `on_step` hears of every step, also of those that show which ones are needed.
+    `on_step` is called after every step, including those replayed during shrinking. Raise
+    `StoreError` if the assertion names an unknown node.
     """
 
-    def reached(run: Run) -> bool:
+    def is_satisfied(run: Run) -> bool:
         on_step()
         return claim.look(run.cluster).holds
 
-    if reached(Run(settings)):
+    if is_satisfied(Run(settings)):
         return Way(Run(settings), 0, 0)
     steps = 0
     for number in range(1, runs_max + 1):
@@ -60,17 +62,17 @@ def find(
             except StoreError:
                 continue
             steps += 1
-            if reached(run):
-                return Way(shorten(run, reached), number, steps)
+            if is_satisfied(run):
+                return Way(shorten(run, is_satisfied), number, steps)
     return Way(None, runs_max, steps)
 
 
 def _lines(run: Run, claim: Claim, rng: random.Random) -> Iterator[str]:
-    """Steps for one run, drawn while it goes on."""
-    drawn = RandomSteps(run, claim.keys or [KEY], claim.nodes, rng)
-    yield from drawn.first()
+    """Yield random steps for one run, each chosen from the run's current state."""
+    generator = RandomSteps(run, claim.keys or [KEY], claim.nodes, rng)
+    yield from generator.first()
     for _ in range(rng.randint(1, STEPS_MAX)):
-        yield from drawn.next()
+        yield from generator.next()
     if claim.nodes:
         yield f"time {NOTICING_S}s"
     if not claim.is_final:

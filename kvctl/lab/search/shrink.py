@@ -1,7 +1,7 @@
-"""Makes a run short: only steps without which something would not come about.
+"""Shrinking of a run to the steps that are necessary to reach a goal.
 
-A message is named by words that narrow, so a step still means the same when others before it are
-left out. A step that is not possible any more is left out, too.
+Steps refer to messages by selector, so a step keeps its meaning when earlier steps are removed.
+Steps that become impossible are dropped.
 """
 
 from __future__ import annotations
@@ -19,16 +19,19 @@ from kvctl_node.errors import StoreError
 
 AnyRun = TypeVar("AnyRun", bound=Run)
 Reached = Callable[[AnyRun], bool]
-"""Whether a run is where it should lead to."""
+"""A predicate that tests whether a run has reached the goal."""
 _OPTION = re.compile(r"\s(?=--?[a-z])")
 _WAIT = re.compile(r"time (\S+)")
 SETTLE = "settle"
 STAYS = "--via"
-"""Readers want to know which node is asked."""
+"""The option that is never removed, because it shows readers which node coordinates a request."""
 
 
 def play_until(run: AnyRun, lines: Sequence[str], reached: Reached[AnyRun]) -> AnyRun | None:
-    """Take the steps in a new run, up to the first that gets there; None if none does."""
+    """Execute steps until the goal is reached, skipping impossible ones.
+
+    Return the run, or None if it never reaches the goal.
+    """
     for line in lines:
         try:
             run.take(line)
@@ -40,13 +43,13 @@ def play_until(run: AnyRun, lines: Sequence[str], reached: Reached[AnyRun]) -> A
 
 
 def shorten(run: AnyRun, reached: Reached[AnyRun]) -> AnyRun:
-    """The fewest steps of a run that still lead there, with the fewest options."""
+    """Return a run that reaches the same goal with a minimal set of steps and options."""
 
-    def again(lines: Sequence[str]) -> AnyRun | None:
+    def replay(lines: Sequence[str]) -> AnyRun | None:
         return play_until(type(run)(run.settings), lines, reached)
 
     def suffices(lines: Sequence[str]) -> bool:
-        return again(lines) is not None
+        return replay(lines) is not None
 
     lines, before = run.lines, [""]
     while lines != before:
@@ -54,32 +57,34 @@ def shorten(run: AnyRun, reached: Reached[AnyRun]) -> AnyRun:
         lines = _in_the_same_time(lines, suffices)
         lines = _settled(fewest(lines, suffices), suffices)
         lines = _with_fewest_options(lines, suffices)
-    short = again(lines)
-    assert short is not None, "the same steps lead to the same"
-    return short
+    shrunk = replay(lines)
+    assert shrunk is not None, "the same steps lead to the same"
+    return shrunk
 
 
 def _in_the_same_time(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> list[str]:
-    """The fewest other steps, while time passes as before. A timer that has to run out would
-    otherwise keep all steps of that time."""
+    """Remove steps while preserving the elapsed time.
 
-    def only(kept: Sequence[int]) -> list[str]:
-        """The steps at these places, and a wait for each stretch of others."""
-        wanted, fewer = set(kept), []
-        for is_wanted, places in groupby(range(len(lines)), key=wanted.__contains__):
-            stretch = [lines[place] for place in places]
-            fewer += stretch if is_wanted else _wait_instead(stretch)
-        return fewer
+    Otherwise, a goal that depends on a timer would keep every step that helps the timer expire.
+    """
 
-    others = [place for place, line in enumerate(lines) if not _WAIT.fullmatch(line)]
-    has_several_waits = len(lines) - len(others) > 1
-    if not (has_several_waits and suffices(only(others))):
+    def keep_only(kept: Sequence[int]) -> list[str]:
+        """Keep the steps at the given indexes, and replace each gap with an equally long wait."""
+        kept_set, result = set(kept), []
+        for is_kept, indexes in groupby(range(len(lines)), key=kept_set.__contains__):
+            stretch = [lines[index] for index in indexes]
+            result += stretch if is_kept else _wait_instead(stretch)
+        return result
+
+    non_waits = [index for index, line in enumerate(lines) if not _WAIT.fullmatch(line)]
+    has_several_waits = len(lines) - len(non_waits) > 1
+    if not (has_several_waits and suffices(keep_only(non_waits))):
         return lines
-    return only(fewest(others, lambda kept: suffices(only(kept))))
+    return keep_only(fewest(non_waits, lambda kept: suffices(keep_only(kept))))
 
 
 def _wait_instead(lines: Sequence[str]) -> list[str]:
-    """A step that takes as long as these together; none if that is too short to matter."""
+    """Return a `time` step that lasts as long as `lines`, or [] if the wait rounds to zero."""
     waits = [wait[1] for wait in map(_WAIT.fullmatch, lines) if wait]
     seconds = sum(parse_duration(wait, option="the time") for wait in waits)
     milliseconds = round(1000 * (seconds + STEP_S * (len(lines) - 1)))
@@ -87,11 +92,11 @@ def _wait_instead(lines: Sequence[str]) -> list[str]:
 
 
 def _settled(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> list[str]:
-    """With `settle` in the place of several messages that arrive one after the other."""
+    """Replace consecutive `deliver` steps with `settle` wherever the goal is still reached."""
     kept: list[str] = []
     groups = [(key, list(group)) for key, group in groupby(lines, key=_delivers)]
-    for place, (delivers, group) in enumerate(groups):
-        later = [line for _, lines in groups[place + 1 :] for line in lines]
+    for index, (delivers, group) in enumerate(groups):
+        later = [line for _, lines in groups[index + 1 :] for line in lines]
         is_enough = delivers and len(group) > 1 and suffices([*kept, SETTLE, *later])
         kept += [SETTLE] if is_enough else group
     return kept
@@ -102,22 +107,22 @@ def _delivers(line: str) -> bool:
 
 
 def _with_fewest_options(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> list[str]:
-    plain = list(lines)
-    for place in range(len(plain)):
-        plain[place] = _plainer(plain, place, suffices)
-    return plain
+    shrunk = list(lines)
+    for index in range(len(shrunk)):
+        shrunk[index] = _plainer(shrunk, index, suffices)
+    return shrunk
 
 
 def _plainer(lines: list[str], place: int, suffices: Callable[[Sequence[str]], bool]) -> str:
-    """One of the steps, without options that change nothing."""
+    """Return the step at `index` without the options that the goal does not depend on."""
     first, *options = _OPTION.split(lines[place])
-    stay = [one for one in options if one.startswith(STAYS)]
-    others = [one for one in options if one not in stay]
+    required = [option for option in options if option.startswith(STAYS)]
+    removable = [option for option in options if option not in required]
 
     def with_options(kept: Sequence[str]) -> str:
-        return " ".join((first, *stay, *kept))
+        return " ".join((first, *required, *kept))
 
     def is_enough(kept: Sequence[str]) -> bool:
         return suffices([*lines[:place], with_options(kept), *lines[place + 1 :]])
 
-    return with_options(fewest(others, is_enough))
+    return with_options(fewest(removable, is_enough))

@@ -1,12 +1,16 @@
-"""A cluster whose time stands still: one step after the other, taken by a person or a file.
+"""The lab's step language, and the simulated cluster that executes it.
 
-1. `run`: a run, from its settings and its steps; back and forth. `script`: the same as a file.
-2. `grammar`: the steps. `usage`: how their words are read. `meanings`: what these ask of the
-   cluster. `settings`: the first line of a file.
-3. `stepped_cluster`: what each step does. `watched_cluster`: keeps the messages, and tells what
-   happens.
-4. `air`: the messages under way, and how they are named. `message_words`: what they say.
-   `lab_nodes`: what kvctl asks of real nodes.
-5. `journal`: what happened, and the sentence that tells it.
-6. `state`: a run as data. `diagram`: a run as a sequence diagram.
+The clock is stopped between steps, which come from the user or from a script. Suggested reading
+order:
+
+1. `session`: a run, defined by its settings and steps, with undo and redo. `script`: the file
+   format of a run.
+2. `grammar`: the table of steps. `args`: argument parsing. `handlers`: argument validation and
+   calls into the cluster. `settings`: the `cluster` line of a script.
+3. `stepped_cluster`: the effect of each step. `traced_cluster`: holds messages in flight and
+   records events.
+4. `in_flight`: in-flight messages and their selectors. `message_labels`: descriptions of messages.
+   `admin_client`: admin queries to simulated nodes.
+5. `journal`: the event log and its text form.
+6. `state`: a run as a JSON document. `diagram`: a run as a sequence diagram.
 """

@@ -1,6 +1,6 @@
-"""The running nodes of a run, for those who only look: what kvctl asks of real nodes.
+"""Read-only admin queries to the simulated nodes, with the interface used for real nodes.
 
-To look takes no turn of a node, so a run is the same whether somebody watches or not.
+A query does not run a turn on the node, so observing a run never changes its outcome.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from kvctl_node.protocol.status import NodeSnapshot
 
 
 class LabConnections:
-    """Answers at once, in the place of `AdminConnections`."""
+    """A synchronous, in-process substitute for `AdminConnections`."""
 
     def __init__(self, cluster: WatchedCluster) -> None:
         self._cluster = cluster
@@ -26,27 +26,35 @@ class LabConnections:
     def ask(
         self, requests: Mapping[str, ClientAdmin], *, timeout_s: float, waits_for_start: bool
     ) -> dict[str, AdminDone | Failed]:
-        """The answers of those that run."""
-        awake = self._cluster.awake()
-        return {name: self._answer(name, one) for name, one in requests.items() if name in awake}
+        """Return the responses of the nodes that are running and not paused."""
+        responsive = self._cluster.awake()
+        return {
+            name: self._answer(name, request)
+            for name, request in requests.items()
+            if name in responsive
+        }
 
     def _answer(self, name: str, request: ClientAdmin) -> AdminDone | Failed:
-        """Faults are no matter of a node's core, and here they are the network's."""
+        """Run an admin request on a node.
+
+        Fault queries are handled here, because faults belong to the simulated network and not to
+        the node's core.
+        """
         if request.command == FAULTS.name:
             return AdminDone(0, msgspec.to_builtins(FaultsAnswer(self._cluster.faults_at(name))))
         return self._cluster.node(name).admin.run(request, self._now_at(name))
 
     def ask_status(self, names: Iterable[str], *, timeout_s: float) -> dict[str, NodeSnapshot]:
-        """What those that run say of themselves."""
-        awake = [name for name in names if name in self._cluster.awake()]
-        return {name: self._cluster.node(name).snapshot(self._now_at(name)) for name in awake}
+        """Return status snapshots of the named nodes that are running and not paused."""
+        responsive = [name for name in names if name in self._cluster.awake()]
+        return {name: self._cluster.node(name).snapshot(self._now_at(name)) for name in responsive}
 
     def _now_at(self, name: str) -> Instant:
         return self._cluster.now_of(self._cluster.hosts[name])
 
 
 class LabNodes(NodeCommands):
-    """The same questions as to the nodes of a real cluster."""
+    """The admin client for a simulated cluster."""
 
     def __init__(self, cluster: WatchedCluster) -> None:
         self.names = cluster.config.names

@@ -1,8 +1,8 @@
-"""Words behind a command, read by its usage.
+"""Argument parsing driven by a usage string.
 
     put KEY VALUE [--via NODE] [-w N] [--blind]
 
-The usage says to people and to this module what is taken. What stands in brackets is optional.
+The usage string is both the help text and the parser's specification. Bracketed items are optional.
 """
 
 from __future__ import annotations
@@ -19,18 +19,21 @@ DIGITS_MAX = 6
 
 
 class StepError(InvalidRequestError):
-    """This step cannot be taken; nothing has changed."""
+    """The step is invalid or impossible in the current state. The run is unchanged."""
 
 
 class Words(NamedTuple):
-    """What stands behind the first word of a step."""
+    """The parsed arguments of a step or an emulated command."""
 
     said: list[str]
     options: dict[str, str]
-    """Name, without dashes → value; "" for one that takes none."""
+    """Option values by name (without dashes). A flag has the value ""."""
 
     def number(self, option: str) -> int:
-        """A number from 1, or that of a level, such as `each`; 0 if the option was not given."""
+        """Return an option as an integer, or 0 if the option is absent.
+
+        A consistency level, such as `each`, is converted to its numeric code.
+        """
         text = self.options.get(option, "0")
         if text in LEVELS:
             return int(Level.parse(text))
@@ -41,39 +44,39 @@ class Words(NamedTuple):
 
 
 def read_words(usage: str, rest: Sequence[str]) -> Words:
-    """What is said to a command with this usage. Raises `StepError`."""
-    words, options = Words([], {}), _options_in(usage)
-    waiting = iter(rest)
-    for word in waiting:
-        name = word.lstrip("-")
-        if word == "--":
-            words.said.extend(waiting)
-        elif name == word or not name:
-            words.said.append(word)
+    """Parse `argv` according to a usage string. Raise `StepError` if the arguments do not match."""
+    args, options = Words([], {}), _options_in(usage)
+    tokens = iter(rest)
+    for token in tokens:
+        name = token.lstrip("-")
+        if token == "--":
+            args.said.extend(tokens)
+        elif name == token or not name:
+            args.said.append(token)
         elif name not in options:
-            raise StepError(f"unknown option {word!r}", hint=f"usage: {usage}")
+            raise StepError(f"unknown option {token!r}", hint=f"usage: {usage}")
         else:
-            value = next(waiting, None) if options[name] else ""
+            value = next(tokens, None) if options[name] else ""
             if value is None:
-                raise StepError(f"option {word} requires a value", hint=f"usage: {usage}")
-            words.options[name] = value
-    fewest, most = _count_in(usage)
-    if len(words.said) < fewest:
+                raise StepError(f"option {token} requires a value", hint=f"usage: {usage}")
+            args.options[name] = value
+    min_count, max_count = _count_in(usage)
+    if len(args.said) < min_count:
         raise StepError("missing argument", hint=f"usage: {usage}")
-    if len(words.said) > most:
-        raise StepError(f"unexpected argument {words.said[most]!r}", hint=f"usage: {usage}")
-    return words
+    if len(args.said) > max_count:
+        raise StepError(f"unexpected argument {args.said[max_count]!r}", hint=f"usage: {usage}")
+    return args
 
 
 def _options_in(usage: str) -> dict[str, bool]:
-    """The options, without dashes, and whether each takes a value."""
-    found = re.findall(r"\[--?([\w-]+)( [A-Z%]+)?\]", usage)
-    return {name: bool(value) for name, value in found}
+    """Map each option in `usage` (without dashes) to whether it takes a value."""
+    matches = re.findall(r"\[--?([\w-]+)( [A-Z%]+)?\]", usage)
+    return {name: bool(value) for name, value in matches}
 
 
 def _count_in(usage: str) -> tuple[int, int]:
-    """The fewest and the most words that are taken beside options."""
-    places = re.sub(r"\[-[^\]]*\]", "", usage).split()[1:]
-    needed = [place for place in places if not place.startswith("[")]
-    many = any(place.endswith(("...", "...]")) for place in places)
-    return len(needed), MANY if many else len(places)
+    """Return the minimum and maximum number of positional arguments."""
+    params = re.sub(r"\[-[^\]]*\]", "", usage).split()[1:]
+    required = [param for param in params if not param.startswith("[")]
+    is_variadic = any(param.endswith(("...", "...]")) for param in params)
+    return len(required), MANY if is_variadic else len(params)

@@ -1,4 +1,4 @@
-"""A run as a sequence diagram in Mermaid's notation, for slides and bug reports.
+"""Export of a run as a Mermaid sequence diagram, for slides and bug reports.
 
     sequenceDiagram
         actor c0 as the client
@@ -9,8 +9,8 @@
         p0->>p1: put cart = apples
         p0-xp1: get cart (lost)
 
-An arrow stands where a message arrived, and one with a cross where it was lost. Source:
-mermaid.js.org/syntax/sequenceDiagram.html.
+An arrow is drawn at the point where its message was delivered, and ends in a cross if the message
+was lost. Source: mermaid.js.org/syntax/sequenceDiagram.html.
 """
 
 from __future__ import annotations
@@ -26,80 +26,83 @@ from kvctl.lab.steps.message_labels import listed
 from kvctl.lab.steps.session import Run
 
 LINES_MAX = 4
-"""Of one sentence; a value may be much longer."""
+"""Line limit for one label. Long values are truncated."""
 _NOT_DRAWN = ("expect", "hold", "where")
-"""Steps that change nothing."""
+"""Steps that do not change the cluster."""
 _WITH_CLIENT = (EntryKind.ASKED, EntryKind.ANSWERED)
 _MOMENT = re.compile(r"time advanced by \d+ms")
-"""Of the time that passes, only what a person would notice is drawn."""
+"""Matches clock advances that are too short to be worth drawing."""
 _SHOWN = (*_WITH_CLIENT, EntryKind.HAPPENED, EntryKind.ARRIVED, EntryKind.LOST)
 
 
 def draw(run: Run) -> str:
-    """The whole diagram."""
-    drawn = [taken for taken in run.taken if not taken.line.startswith(_NOT_DRAWN)]
+    """Return the Mermaid source for a run."""
+    drawn = [step for step in run.taken if not step.line.startswith(_NOT_DRAWN)]
     entries = [
         entry
-        for taken in drawn
-        for entry in taken.entries
+        for step in drawn
+        for entry in step.entries
         if entry.kind in _SHOWN and not _MOMENT.fullmatch(entry.text)
     ]
     clients = dict.fromkeys(entry.other for entry in entries if entry.kind in _WITH_CLIENT)
-    places = {name: f"c{at}" for at, name in enumerate(clients)}
-    places |= {name: f"p{at}" for at, name in enumerate(run.cluster.hosts)}
+    aliases = {name: f"c{index}" for index, name in enumerate(clients)}
+    aliases |= {name: f"p{index}" for index, name in enumerate(run.cluster.hosts)}
     lines = [
-        f"{'actor' if name in clients else 'participant'} {place} as {mermaid_text(name)}"
-        for name, place in places.items()
+        f"{'actor' if name in clients else 'participant'} {alias} as {mermaid_text(name)}"
+        for name, alias in aliases.items()
     ]
-    lines += _body(entries, places)
+    lines += _body(entries, aliases)
     for flight in run.cluster.air.flights:
-        ends = f"{places[flight.sender]}--){places[flight.receiver]}"
-        told = f"in flight: {flight.told.kind.word} {flight.told.line}".rstrip()
-        lines.append(f"{ends}: {_wrapped(told)}")
+        ends = f"{aliases[flight.sender]}--){aliases[flight.receiver]}"
+        label = f"in flight: {flight.told.kind.word} {flight.told.line}".rstrip()
+        lines.append(f"{ends}: {_wrapped(label)}")
     return "".join(["sequenceDiagram\n", *(f"    {line}\n" for line in lines)])
 
 
 def _body(entries: Sequence[Entry], places: dict[str, str]) -> Iterator[str]:
-    """What happens at the nodes between two messages is a note for each, or one for those alike."""
-    for happens, group in groupby(entries, key=lambda one: one.kind is EntryKind.HAPPENED):
-        if happens:
+    """Yield an arrow for each message, and notes for the node events between messages."""
+    for is_node_event, group in groupby(entries, key=lambda item: item.kind is EntryKind.HAPPENED):
+        if is_node_event:
             yield from _notes(group, places)
         else:
             yield from (_arrow(entry, places) for entry in group)
 
 
 def _notes(entries: Iterable[Entry], places: dict[str, str]) -> Iterator[str]:
+    """Yield one note per node, merging the notes of nodes that had identical events."""
     texts: dict[str, list[str]] = {}
     for entry in entries:
         texts.setdefault(entry.node, []).append(entry.text)
-    alike: dict[tuple[str, ...], list[str]] = {}
-    for node, said in texts.items():
-        alike.setdefault(tuple(said), []).append(node)
-    nodes = [place for place in places.values() if place.startswith("p")]
-    for texts_alike, names in alike.items():
-        is_one = len(names) == 1 and names[0]
-        over = places[names[0]] if is_one else ",".join(dict.fromkeys((nodes[0], nodes[-1])))
-        who = () if len(names) == 1 else (f"each of {listed(names)}:",)
-        yield f"Note over {over}: {'<br/>'.join(map(_wrapped, (*who, *texts_alike)))}"
+    nodes_by_texts: dict[tuple[str, ...], list[str]] = {}
+    for node, node_texts in texts.items():
+        nodes_by_texts.setdefault(tuple(node_texts), []).append(node)
+    nodes = [alias for alias in places.values() if alias.startswith("p")]
+    for shared_texts, names in nodes_by_texts.items():
+        is_single_node = len(names) == 1 and names[0]
+        over = (
+            places[names[0]] if is_single_node else ",".join(dict.fromkeys((nodes[0], nodes[-1])))
+        )
+        heading = () if len(names) == 1 else (f"each of {listed(names)}:",)
+        yield f"Note over {over}: {'<br/>'.join(map(_wrapped, (*heading, *shared_texts)))}"
 
 
 def _arrow(entry: Entry, places: dict[str, str]) -> str:
-    here, there = places[entry.node], places[entry.other]
+    node, peer = places[entry.node], places[entry.other]
     ends = {
-        EntryKind.ASKED: f"{there}->>{here}",
-        EntryKind.ANSWERED: f"{here}-->>{there}",
-        EntryKind.ARRIVED: f"{here}->>{there}",
-        EntryKind.LOST: f"{here}-x{there}",
+        EntryKind.ASKED: f"{peer}->>{node}",
+        EntryKind.ANSWERED: f"{node}-->>{peer}",
+        EntryKind.ARRIVED: f"{node}->>{peer}",
+        EntryKind.LOST: f"{node}-x{peer}",
     }[entry.kind]
-    # What is of a key reads as a sentence; `hashes: 8 range hashes` does not.
+    # `put cart = apples` reads well without a colon, but `hashes: 8 range hashes` needs one.
     has_key = entry.told is not None and entry.told.key
-    between = " " if has_key or entry.kind in _WITH_CLIENT or not entry.text else ": "
-    told = f"{entry.message}{between}{entry.text}".strip()
-    lost = " (lost)" if entry.kind is EntryKind.LOST else ""  # the cross is easily overlooked
-    return f"{ends}: {_wrapped(told)}{lost}"
+    separator = " " if has_key or entry.kind in _WITH_CLIENT or not entry.text else ": "
+    label = f"{entry.message}{separator}{entry.text}".strip()
+    lost = " (lost)" if entry.kind is EntryKind.LOST else ""  # The cross is easy to miss.
+    return f"{ends}: {_wrapped(label)}{lost}"
 
 
 def _wrapped(text: str) -> str:
-    """A sentence in lines that fit a diagram."""
+    """Wrap and escape a label for Mermaid."""
     lines = wrap(text, DETAILS_CHARS, max_lines=LINES_MAX, placeholder=" ...")
     return "<br/>".join(map(mermaid_text, lines))

@@ -1,10 +1,10 @@
-"""Steps as people write them: one a line, a word for what to do, then to what.
+"""The step language: one step per line, written as a verb followed by arguments.
 
     put cart apples --via n1
     deliver n1>n2 put cart
     crash n2
 
-`STEPS` has them all. The usage of a step says which words it takes, to people and to the reader.
+`STEPS` lists every step. A step's usage string serves as both help text and parser specification.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from kvctl_node.config.suggestions import did_you_mean
 
 
 class StepKind(NamedTuple):
-    """What can be done in a run."""
+    """The definition of a step: its usage string, help summary and handler."""
 
     usage: str
     summary: str
@@ -31,7 +31,10 @@ class StepKind(NamedTuple):
 
 @cache
 def read_step(line: str) -> tuple[StepKind, Words]:
-    """What a line means; the same ones come again when a step is taken back. Raises `StepError`."""
+    """Parse a line into a step definition and its arguments. Raise `StepError` if it is invalid.
+
+    Results are cached because undo replays the same lines.
+    """
     try:
         verb, *rest = shlex.split(line, comments=True)
     except ValueError as error:
@@ -64,17 +67,17 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(
             f"deliver {_MESSAGE}",
             "Deliver an in-flight message.",
-            lambda cluster, words: cluster.deliver(handlers.flights_meant(cluster, words.said)),
+            lambda cluster, args: cluster.deliver(handlers.flights_meant(cluster, args.said)),
         ),
         StepKind(
             f"drop {_MESSAGE}",
             "Drop an in-flight message.",
-            lambda cluster, words: cluster.drop(handlers.flights_meant(cluster, words.said)),
+            lambda cluster, args: cluster.drop(handlers.flights_meant(cluster, args.said)),
         ),
         StepKind(
             f"duplicate {_MESSAGE}",
             "Duplicate an in-flight message.",
-            lambda cluster, words: cluster.duplicate(handlers.flights_meant(cluster, words.said)),
+            lambda cluster, args: cluster.duplicate(handlers.flights_meant(cluster, args.said)),
         ),
         StepKind(
             f"delay {_MESSAGE} TIME", "Deliver a message automatically after TIME.", handlers.delay
@@ -98,7 +101,7 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(
             "reboot NODE",
             "Simulate a power failure on a node's machine, then restart the node.",
-            lambda cluster, words: cluster.reboot(cluster.existing(words.said[0])),
+            lambda cluster, args: cluster.reboot(cluster.existing(args.said[0])),
         ),
         StepKind("pause NODE", "Freeze a node without closing its connections.", handlers.pause),
         StepKind(
@@ -110,7 +113,7 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(
             "backup NODE",
             "Take a snapshot of a node's disk.",
-            lambda cluster, words: cluster.backup(cluster.existing(words.said[0])),
+            lambda cluster, args: cluster.backup(cluster.existing(args.said[0])),
         ),
         StepKind(
             "restore NODE", "Restore the disk of a stopped node from its backup.", handlers.restore
@@ -140,12 +143,12 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(
             "hold GROUP...",
             "Hold a group of messages for manual delivery.",
-            lambda cluster, words: cluster.let_pass(handlers.groups_meant(words), passes=False),
+            lambda cluster, args: cluster.let_pass(handlers.groups_meant(args), passes=False),
         ),
         StepKind(
             "pass GROUP...",
             "Deliver a group of messages automatically.",
-            lambda cluster, words: cluster.let_pass(handlers.groups_meant(words), passes=True),
+            lambda cluster, args: cluster.let_pass(handlers.groups_meant(args), passes=True),
         ),
         StepKind("where KEY", "Show a key's primary replicas and fallback nodes.", handlers.where),
         StepKind("repair NODE NODE", "Run anti-entropy repair between two nodes.", handlers.repair),
@@ -206,7 +209,7 @@ STEPS: Final[dict[str, StepKind]] = {
         ),
     )
 }
-"""All steps, by their first word."""
+"""Step definitions by verb."""
 ALIASES: Final = {
     "kill": "crash",
     "stop": "crash",
@@ -215,4 +218,4 @@ ALIASES: Final = {
     "link": "cut",
     "delete": "del",
 }
-"""Names of the same on the command line."""
+"""CLI command names that are accepted as synonyms for steps."""

@@ -1,6 +1,6 @@
-"""What the words of each step mean: they are checked, and become calls of the cluster.
+"""Step handlers, which validate a step's arguments and call the cluster.
 
-Each function raises `StoreError` if its step is not possible.
+A handler raises `StoreError` if its step is not possible in the current state.
 """
 
 from __future__ import annotations
@@ -36,26 +36,26 @@ from kvctl_node.protocol.admin_messages import HINTS_HOLD, MERKLE, REPAIR
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutKind, RepairMode
 
 CLIENT = "the client"
-"""Who asks if nobody is named."""
+"""The client name for steps without `--as`."""
 FILL_MAX = 10_000
 FILLED = ("k$n", "v")
-"""The key and the value of `fill`, unless they are named."""
+"""The default key and value templates of `fill`."""
 
 
 def write(cluster: SteppedCluster, words: Words) -> None:
-    """Put a value, or delete if there is none."""
+    """Handle `put` and `del`. A request without a value is a delete."""
     key, value = [*words.said, None][:2]
     assert key is not None
     client, context, kind = words.options.get("as", CLIENT), b"", PutKind.OVERWRITE
     if "blind" in words.options:
         kind = PutKind.BLIND
     if "context" in words.options or "after" in words.options:
-        kind, knowing = PutKind.CONTEXT, words.options.get("after", client)
-        context = cluster.seen.get((knowing, key.encode()), b"")
+        kind, context_client = PutKind.CONTEXT, words.options.get("after", client)
+        context = cluster.seen.get((context_client, key.encode()), b"")
         if not context:
             raise StepError(
-                f"{knowing} has no causal context for key {key!r}",
-                hint=f"read the key first with `get {quoted(key)} --as {quoted(knowing)}`",
+                f"{context_client} has no causal context for key {key!r}",
+                hint=f"read the key first with `get {quoted(key)} --as {quoted(context_client)}`",
             )
     request = cluster.put_request(key, value, kind=kind, context=context, w=words.number("w"))
     _ask(cluster, words, client, request)
@@ -73,7 +73,7 @@ def get(cluster: SteppedCluster, words: Words) -> None:
 def retry(cluster: SteppedCluster, words: Words) -> None:
     client = words.options.get("as", CLIENT)
     if "via" in words.options:
-        cluster.started(words.options["via"])  # before any time passes
+        cluster.started(words.options["via"])  # Fail before the clock advances.
     cluster.outwait_forwarder(client)
     request = cluster.again(client)
     if request is None:
@@ -86,7 +86,7 @@ def retry(cluster: SteppedCluster, words: Words) -> None:
 def _ask(
     cluster: SteppedCluster, words: Words, client: str, request: ClientPut | ClientGet
 ) -> None:
-    """Bring a node the request of a client."""
+    """Apply the common request options and send the request to its coordinator."""
     if "timeout" in words.options:
         seconds = _seconds(words.options["timeout"])
         request = replace(request, deadline_ms=cluster.wall_ms + round(seconds * 1000))
@@ -97,20 +97,20 @@ def _ask(
 
 
 def flights_meant(cluster: SteppedCluster, said: Sequence[str]) -> list[Flight]:
-    """The messages that are meant: the first that fits, or with `all` all of them."""
+    """Return the first message that matches `selector`, or all matches if it starts with `all`."""
     wants_all = said[:1] == ["all"]
-    found = cluster.air.chosen(said[1:] if wants_all else said)
-    if not found:
+    matches = cluster.air.chosen(said[1:] if wants_all else said)
+    if not matches:
         if not cluster.air.flights:
             raise StepError("no messages are in flight")
         raise StepError(f"no in-flight message matches {' '.join(said)!r}")
-    return found if wants_all else found[:1]
+    return matches if wants_all else matches[:1]
 
 
 def delay(cluster: SteppedCluster, words: Words) -> None:
-    *said, duration = words.said
+    *selector, duration = words.said
     seconds = _seconds(duration)
-    cluster.delay(flights_meant(cluster, said), seconds)
+    cluster.delay(flights_meant(cluster, selector), seconds)
 
 
 def settle(cluster: SteppedCluster, words: Words) -> None:
@@ -187,30 +187,32 @@ def disk(cluster: SteppedCluster, words: Words) -> None:
 def clock(cluster: SteppedCluster, words: Words) -> None:
     name, *offset = words.said
     seconds = _seconds(offset[0]) if offset else 0.0
-    way, sign = ("behind", -1) if "behind" in words.options else ("ahead", 1)
+    direction, sign = ("behind", -1) if "behind" in words.options else ("ahead", 1)
     cluster.hosts[cluster.existing(name)].wall_ahead_ms = sign * round(seconds * 1000)
-    how = f"is {format_duration(seconds)} {way}" if offset else "was reset to the correct time"
-    cluster.note("", f"the clock of {name} {how}")
+    description = (
+        f"is {format_duration(seconds)} {direction}" if offset else "was reset to the correct time"
+    )
+    cluster.note("", f"the clock of {name} {description}")
 
 
 def slow(cluster: SteppedCluster, words: Words) -> None:
     name, *turn = words.said
     seconds = cluster.hosts[cluster.existing(name)].turn_s = _seconds(turn[0]) if turn else 0.0
-    told = f"processes incoming messages only once every {format_duration(seconds)}"
-    cluster.note(name, told if turn else "is back to normal speed")
+    description = f"processes incoming messages only once every {format_duration(seconds)}"
+    cluster.note(name, description if turn else "is back to normal speed")
 
 
 def cut(cluster: SteppedCluster, words: Words) -> None:
     kind = "link" if any(">" in word for word in words.said) else "partition"
-    meant = LinksMeant.said(kind, words.said)
-    links = meant.among(list(cluster.hosts), nodes_by_center(cluster.config))
+    selector = LinksMeant.said(kind, words.said)
+    links = selector.among(list(cluster.hosts), nodes_by_center(cluster.config))
     cluster.cut_links(links, words.options.get("kind", ""))
 
 
 def heal(cluster: SteppedCluster, words: Words) -> None:
-    there = [fault.id for fault in cluster.faults]
-    if words.said and words.said[0] not in there:
-        hint = f"use one of these IDs: {', '.join(there)}" if there else "no links are cut"
+    fault_ids = [fault.id for fault in cluster.faults]
+    if words.said and words.said[0] not in fault_ids:
+        hint = f"use one of these IDs: {', '.join(fault_ids)}" if fault_ids else "no links are cut"
         raise StepError(f"unknown fault ID {words.said[0]!r}", hint)
     cluster.heal_links(*words.said)
 
@@ -226,14 +228,14 @@ def groups_meant(words: Words) -> list[str]:
 
 
 def set_quorum(cluster: SteppedCluster, words: Words) -> None:
-    now = cluster.node(cluster.somebody()).parts.quorum.config
-    wanted = read_pairs(words.said)
-    unknown = wanted.keys() - {"r", "w", "mode"}
+    current = cluster.node(cluster.somebody()).parts.quorum.config
+    changes = read_pairs(words.said)
+    unknown = changes.keys() - {"r", "w", "mode"}
     hint = "set `r`, `w` or `mode`, as in `set r=1 w=3 mode=strict`"
     if unknown:
         raise StepError(f"cannot change setting {min(unknown)!r} during a run", hint)
     try:
-        document = {**msgspec.structs.asdict(now), **wanted}
+        document = {**msgspec.structs.asdict(current), **changes}
         quorum = msgspec.convert(document, QuorumConfig, strict=False)
     except msgspec.ValidationError as error:
         raise StepError(f"invalid quorum settings: {error}", hint) from error
@@ -244,20 +246,20 @@ def set_quorum(cluster: SteppedCluster, words: Words) -> None:
 def where(cluster: SteppedCluster, words: Words) -> None:
     [key] = words.said
     cluster.somebody()
-    owners, others = cluster.ring.preference_list(cluster.ring.partition_of(key.encode()))
-    cluster.note("", f"primary replicas for {key}: {', '.join(owners)}")
-    if others:
-        cluster.note("", f"fallback nodes, in order of preference: {', '.join(others)}")
+    primaries, fallbacks = cluster.ring.preference_list(cluster.ring.partition_of(key.encode()))
+    cluster.note("", f"primary replicas for {key}: {', '.join(primaries)}")
+    if fallbacks:
+        cluster.note("", f"fallback nodes, in order of preference: {', '.join(fallbacks)}")
 
 
 def repair(cluster: SteppedCluster, words: Words) -> None:
-    one, other = words.said
-    cluster.command(cluster.started(one), REPAIR, peers=[cluster.started(other)])
+    name, peer = words.said
+    cluster.command(cluster.started(name), REPAIR, peers=[cluster.started(peer)])
 
 
 def merkle(cluster: SteppedCluster, words: Words) -> None:
-    one, other = words.said
-    cluster.command(cluster.started(one), MERKLE, peer=cluster.started(other))
+    name, peer = words.said
+    cluster.command(cluster.started(name), MERKLE, peer=cluster.started(peer))
 
 
 def hints(cluster: SteppedCluster, words: Words) -> None:
@@ -272,17 +274,17 @@ def hints(cluster: SteppedCluster, words: Words) -> None:
 
 
 def expect(cluster: SteppedCluster, words: Words) -> None:
-    claim = read_claim(" ".join(words.said))
-    found = claim.look(cluster)
-    if not found.holds:
-        raise RefutedError(found.why)
-    cluster.note("", f"assertion passed: {found.why}")
+    assertion = read_claim(" ".join(words.said))
+    result = assertion.look(cluster)
+    if not result.holds:
+        raise RefutedError(result.why)
+    cluster.note("", f"assertion passed: {result.why}")
 
 
 def forget(cluster: SteppedCluster, words: Words) -> None:
     name, key = cluster.started(words.said[0]), words.said[1].encode()
-    copy = cluster.hosts[name].storage.committed(cluster.ring.partition_of(key), key)
-    if copy is None or not is_deleted(copy.content):
+    record = cluster.hosts[name].storage.committed(cluster.ring.partition_of(key), key)
+    if record is None or not is_deleted(record.content):
         raise StepError(
             f"{name} has no tombstone for key {words.said[1]!r}",
             hint=f"delete the key first with `del {quoted(words.said[1])}`",
@@ -291,8 +293,8 @@ def forget(cluster: SteppedCluster, words: Words) -> None:
 
 
 def fill(cluster: SteppedCluster, words: Words) -> None:
-    count, *given = words.said
-    key, value = [*given, *FILLED[len(given) :]]
+    count, *templates = words.said
+    key, value = [*templates, *FILLED[len(templates) :]]
     if not count.isdecimal() or not 0 < int(count) <= FILL_MAX:
         raise StepError(f"COUNT must be an integer from 1 to {FILL_MAX}, not {count!r}")
     cluster.fill(int(count), key, value)
@@ -300,7 +302,7 @@ def fill(cluster: SteppedCluster, words: Words) -> None:
 
 def bench(cluster: SteppedCluster, words: Words) -> None:
     cluster.somebody()
-    usual = WorkloadOptions()
+    defaults = WorkloadOptions()
     cluster.bench(
         WorkloadOptions(
             workload=words.options.get("workload", "mixed"),
@@ -308,7 +310,7 @@ def bench(cluster: SteppedCluster, words: Words) -> None:
             keys=words.number("keys") or 100,
             seconds=_seconds(words.options.get("time", "1s")),
             warm_up_s=0.0,
-            value_bytes=usual.value_bytes,
+            value_bytes=defaults.value_bytes,
             run=cluster.steps,
         )
     )
@@ -320,18 +322,18 @@ def scan(cluster: SteppedCluster, words: Words) -> None:
 
 
 def add(cluster: SteppedCluster, words: Words) -> None:
-    names, center = words.said, words.options.get("dc", "")
-    _change(cluster, words, joining(cluster.config, names, dc=center))
+    names, dc = words.said, words.options.get("dc", "")
+    _change(cluster, words, joining(cluster.config, names, dc=dc))
 
 
 def remove(cluster: SteppedCluster, words: Words) -> None:
-    gives_up = "lost" in words.options
-    _change(cluster, words, leaving(cluster.config, words.said, gives_up=gives_up))
+    force = "lost" in words.options
+    _change(cluster, words, leaving(cluster.config, words.said, gives_up=force))
 
 
 def replace_node(cluster: SteppedCluster, words: Words) -> None:
-    gives_up = "lost" in words.options
-    _change(cluster, words, replacing(cluster.config, words.said[0], gives_up=gives_up))
+    force = "lost" in words.options
+    _change(cluster, words, replacing(cluster.config, words.said[0], gives_up=force))
 
 
 def capacity(cluster: SteppedCluster, words: Words) -> None:

@@ -1,11 +1,11 @@
-"""The messages under way, in sending order, and how a person names them.
+"""In-flight messages, in the order sent, and the selectors that steps use to refer to them.
 
-    n1>n2 put cart      the put of the key cart from n1 to n2
-    stored 2            the second of all that say `stored`
-    >n3                 the first to n3
+    n1>n2 put cart      the `put` message for key cart from n1 to n2
+    stored 2            the second `stored` message
+    >n3                 the first message to n3
 
-Each word narrows the choice, and a number at the end counts within it. So a name still fits when
-steps before it are added or left out.
+Each term narrows the selection, and a trailing number is an index into the matches. A selector
+therefore stays valid when unrelated earlier steps are added or removed.
 """
 
 from __future__ import annotations
@@ -25,100 +25,102 @@ _LINK = re.compile(r"(?P<sender>[\w-]*)>(?P<receiver>[\w-]*)")
 
 
 class Flight(msgspec.Struct, eq=False, kw_only=True, dict=True):
-    """A message under way."""
+    """A message that has been sent but not yet delivered or dropped."""
 
     sender: str
     receiver: str
     message: PeerMessage
     data: bytes
-    """The frame that is handed to the receiver, encoded."""
+    """The encoded frame to deliver to the receiver."""
     told: Told
     step: int = 0
-    """The number of the step that sent it, from 1."""
+    """The number of the step that sent the message, starting at 1."""
     arrives_s: float | None = None
-    """When it arrives by itself; None: when somebody delivers it."""
+    """The time of automatic delivery, or None if the message awaits a `deliver` step."""
 
     @property
     def name(self) -> str:
-        """As it is called in a sentence."""
+        """A noun phrase that identifies the message in event text."""
         return f"the `{self.told.kind.word}` message from {self.sender} to {self.receiver}"
 
     @cached_property
     def words(self) -> tuple[str, str]:
-        """The most that can be said to name it: its link and kind, and the same with its key. A key
-        is left out if it would read as another word."""
-        told = self.told
-        without_key = f"{self.sender}>{self.receiver} {told.kind.word}"
-        is_plain = told.key and not told.key.isdecimal() and not _LINK.fullmatch(told.key)
-        return without_key, f"{without_key} {quoted(told.key)}" if is_plain else without_key
+        """The message's selectors: link and kind, and then link, kind and key.
+
+        The second selector omits a key that would be parsed as a number or a link.
+        """
+        label = self.told
+        without_key = f"{self.sender}>{self.receiver} {label.kind.word}"
+        is_plain = label.key and not label.key.isdecimal() and not _LINK.fullmatch(label.key)
+        return without_key, f"{without_key} {quoted(label.key)}" if is_plain else without_key
 
 
 class Choice(NamedTuple):
-    """What a person said to name messages."""
+    """A parsed message selector. Empty fields match any message."""
 
     sender: str = ""
     receiver: str = ""
     kind: str = ""
     key: str = ""
     number: int = 0
-    """Which of them, from 1; 0: not said."""
+    """The 1-based index among the matches, or 0 to select all of them."""
 
     def fits(self, flight: Flight) -> bool:
-        """Whether a message is one of those named, whatever the number."""
-        told = flight.told
+        """Return True if the message matches every field except `number`."""
+        label = flight.told
         return (
             self.sender in ("", flight.sender)
             and self.receiver in ("", flight.receiver)
-            and self.kind in ("", told.kind.word)
-            and self.key in ("", told.key)
+            and self.kind in ("", label.kind.word)
+            and self.key in ("", label.key)
         )
 
 
 def read_choice(words: Sequence[str]) -> Choice:
-    """The choice that these words make. What is no link, kind or number is taken for a key."""
-    choice = Choice()
-    for word in words:
-        link = _LINK.fullmatch(word)
+    """Parse a selector. A term that is not a link, message kind or number is treated as a key."""
+    selector = Choice()
+    for term in words:
+        link = _LINK.fullmatch(term)
         if link:
-            choice = choice._replace(sender=link["sender"], receiver=link["receiver"])
-        elif word in WORDS and not choice.kind:
-            choice = choice._replace(kind=word)
-        elif word.isdecimal():
-            choice = choice._replace(number=int(word))
+            selector = selector._replace(sender=link["sender"], receiver=link["receiver"])
+        elif term in WORDS and not selector.kind:
+            selector = selector._replace(kind=term)
+        elif term.isdecimal():
+            selector = selector._replace(number=int(term))
         else:
-            choice = choice._replace(key=word)
-    return choice
+            selector = selector._replace(key=term)
+    return selector
 
 
 class Air:
-    """All messages under way."""
+    """The list of in-flight messages, in the order sent."""
 
     def __init__(self) -> None:
         self.flights: list[Flight] = []
 
     def chosen(self, words: Sequence[str]) -> list[Flight]:
-        """All messages that these words fit; with a number, that one of them."""
-        choice = read_choice(words)
-        fitting = [flight for flight in self.flights if choice.fits(flight)]
-        if not choice.number:
-            return fitting
-        return fitting[choice.number - 1 : choice.number]
+        """Return the messages that match a selector, or only the nth if it includes a number."""
+        selector = read_choice(words)
+        matches = [flight for flight in self.flights if selector.fits(flight)]
+        if not selector.number:
+            return matches
+        return matches[selector.number - 1 : selector.number]
 
     def named(self) -> Iterator[tuple[str, Flight]]:
-        """Each message, with the words that choose it and no other."""
-        fitting: Counter[str] = Counter()
+        """Yield a (selector, message) pair for every message. The selectors are unique."""
+        match_counts: Counter[str] = Counter()
         for flight in self.flights:
             without_key, name = flight.words
-            fitting[without_key] += 1
+            match_counts[without_key] += 1
             if name != without_key:
-                fitting[name] += 1
-            yield name if fitting[name] == 1 else f"{name} {fitting[name]}", flight
+                match_counts[name] += 1
+            yield name if match_counts[name] == 1 else f"{name} {match_counts[name]}", flight
 
     def name_of(self, flight: Flight) -> str:
-        """The words that choose this message and no other."""
-        return next(name for name, one in self.named() if one is flight)
+        """Return the selector that identifies `flight`."""
+        return next(name for name, candidate in self.named() if candidate is flight)
 
 
 def quoted(word: str) -> str:
-    """A word as it stands in a step."""
+    """Quote an argument, if necessary, so that the step parser reads it as one token."""
     return word if re.fullmatch(r"[^\s'\"\\#]+", word) else "'" + word.replace("'", "'\"'\"'") + "'"

@@ -1,4 +1,4 @@
-"""What happened in a run, in order, and how the events of a step are reported, one per line.
+"""The chronological event log of a run, and its rendering as one line per event.
 
 n2 stored cart = apples                   HAPPENED
 n2 sent n1 an acknowledgment for cart     SENT
@@ -19,36 +19,36 @@ EVENTS_MAX = 40
 
 
 class EntryKind(Enum):
-    """What an entry is about."""
+    """The type of event that a journal entry records."""
 
     ASKED = "asked"
-    """A client asked a node."""
+    """A client sent a request to a node."""
     ANSWERED = "answered"
-    """A node answered a client."""
+    """A node replied to a client."""
     SENT = "sent"
-    """A node sent a message, which is under way now."""
+    """A node sent a message, which is in flight."""
     ARRIVED = "arrived"
-    """A message arrived."""
+    """A message was delivered."""
     LOST = "lost"
-    """A message will never arrive."""
+    """A message was dropped."""
     HAPPENED = "happened"
-    """Something changed at a node, or, without a node, for all."""
+    """The state of a node changed, or that of the cluster if the entry has no node."""
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """One thing that happened."""
+    """An event in a run."""
 
     kind: EntryKind
     node: str
-    """Where; the sender of a message. "": everywhere."""
+    """The node on which the event occurred, or the sender of a message. "" if cluster-wide."""
     text: str
-    """What happened, without the node's name; of a message, what it is about and carries."""
+    """The event text without the node's name. For a message, its key and payload."""
     other: str = ""
     """The receiver of a message, or the client."""
     message: str = ""
-    """The word for its kind, if it is a message; `put`, `get` or `del` if a client asks."""
+    """The kind of a peer message, or `put`, `get` or `del` for a client request."""
     told: Told | None = None
-    """The description of the message, if the entry is about one."""
+    """The message's label, if the entry is about a peer message."""
 
 
 _OUTGOING = (EntryKind.SENT, EntryKind.LOST)
@@ -78,16 +78,18 @@ def _node_lines(entries: Iterable[Entry]) -> Iterator[str]:
 
 def _message_lines(entries: Iterable[Entry]) -> Iterator[str]:
     """Describe sent and lost messages. A message with several receivers is one event."""
-    same: dict[str, list[Entry]] = {}
+    by_text: dict[str, list[Entry]] = {}
     for entry in entries:
-        same.setdefault(_message_line(entry, ""), []).append(entry)
-    for group in same.values():
+        by_text.setdefault(_message_line(entry, ""), []).append(entry)
+    for group in by_text.values():
         yield _message_line(group[0], listed(dict.fromkeys(entry.other for entry in group)))
 
 
 def _message_line(entry: Entry, receivers: str) -> str:
-    told = entry.told
-    assert told is not None
+    label = entry.told
+    assert label is not None
     if entry.kind is EntryKind.SENT:
-        return f"{entry.node} {told.sent_to(receivers)}"
-    return f"the `{told.kind.word}` message{told.for_key} from {entry.node} to {receivers} was lost"
+        return f"{entry.node} {label.sent_to(receivers)}"
+    return (
+        f"the `{label.kind.word}` message{label.for_key} from {entry.node} to {receivers} was lost"
+    )

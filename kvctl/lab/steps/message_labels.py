@@ -1,7 +1,7 @@
-"""What a message between nodes is called, which key it is about, and what it carries: for people.
+"""Human-readable labels for peer messages: kind, key and payload.
 
-Answers carry only the number of their question. So whoever reads messages has to remember the
-questions, and `MessageReader` does.
+A response carries only the ID of its request, so `MessageLabeler` remembers requests in order to
+label each response with its key.
 """
 
 from __future__ import annotations
@@ -31,32 +31,32 @@ GROUPS: Final = {
     GOSSIP: "membership gossip",
     MAP: "topology changes",
 }
-"""The groups of messages, and what they are about."""
+"""The message groups for `hold` and `pass`, with their descriptions."""
 
 
 class Kind(NamedTuple):
-    """A kind of message."""
+    """The display name, group and event text of a message type."""
 
     word: str
     group: str
     sent: str
-    """Template for the event of sending it; `Told.sent_to` fills in the fields."""
+    """Template for the send event. `MessageLabel.sent_to` fills in the fields."""
 
 
 class Told(NamedTuple):
-    """A message in words."""
+    """A human-readable description of a peer message."""
 
     kind: Kind
     key: str
-    """Keys in words, "" if it is about none."""
+    """The message's keys as text, or "" if it has none."""
     text: str
-    """What it carries, "" if that is said by its kind."""
+    """The payload as text, or "" if the kind alone describes the message."""
 
     @property
     def line(self) -> str:
-        """Both in one line."""
-        between = ": " if self.kind.word in _WITHOUT_VALUE else " = "
-        return between.join(part for part in (self.key, self.text) if part)
+        """The key and payload on one line."""
+        separator = ": " if self.kind.word in _WITHOUT_VALUE else " = "
+        return separator.join(part for part in (self.key, self.text) if part)
 
     @property
     def for_key(self) -> str:
@@ -124,11 +124,11 @@ KINDS: Final[dict[type, Kind]] = {
     maps.MapNews: Kind("map", MAP, "sent {to} a committed topology"),
     maps.MapStatus: Kind("status", MAP, "sent {to} its topology status ({text})"),
 }
-"""Every message that nodes send each other."""
+"""The kind of every peer message type."""
 WORDS: Final = tuple(dict.fromkeys(kind.word for kind in KINDS.values()))
 
 _WITHOUT_VALUE = ("forward", "outcome", "stored", "refused", "repaired")
-"""What these carry is not what their key holds."""
+"""Message kinds whose payload is not the value of their key."""
 NOTHING = "no value"
 _STATES = {
     peers.ReplicaState.ABSENT: NOTHING,
@@ -138,23 +138,23 @@ _REMEMBERED_MAX = 10_000
 
 
 def text_of(data: bytes | None) -> str:
-    """A key or a value; None is a tombstone."""
+    """Format a key or value for display. None represents a tombstone."""
     return "deleted" if data is None else printable(data.decode("utf-8", "replace"))
 
 
 def versions_in(content: bytes) -> list[str]:
-    """The values of all versions in a copy, as readers see them."""
+    """Return the display text of each version that a client would read from a record."""
     if not content:
         return []
     stored = decode_object(content)
-    return [text_of(one.value) for one in stored.versions] or ["deleted"]
+    return [text_of(version.value) for version in stored.versions] or ["deleted"]
 
 
 def copy_text(content: bytes) -> str:
-    """A copy in words: its versions."""
+    """Format the versions of an encoded record on one line."""
     versions = versions_in(content)
-    if len(versions) > 1 or any(mark in one for one in versions for mark in ",;|"):
-        versions = [f"'{one}'" if " " in one else one for one in versions]
+    if len(versions) > 1 or any(mark in version for version in versions for mark in ",;|"):
+        versions = [f"'{version}'" if " " in version else version for version in versions]
     return " | ".join(versions) or NOTHING
 
 
@@ -164,12 +164,14 @@ def _keys_text(keys: Iterable[bytes]) -> str:
 
 
 def reply_text(reply: ClientReply) -> str:
-    """An answer to a client in words."""
+    """Describe a node's reply to a client."""
     match reply:
         case PutDone():
-            told = f"stored on {listed(reply.acked)}"
-            hints = [f"{holder} holds a hint for {it}" for holder, it in reply.hinted.items()]
-            return f"OK ({', '.join([told, *hints])})"
+            summary = f"stored on {listed(reply.acked)}"
+            hints = [
+                f"{holder} holds a hint for {target}" for holder, target in reply.hinted.items()
+            ]
+            return f"OK ({', '.join([summary, *hints])})"
         case GetDone():
             return f"{copy_text(reply.content)} (read from {listed(reply.replied)})"
         case Failed():
@@ -178,53 +180,53 @@ def reply_text(reply: ClientReply) -> str:
 
 
 def listed(names: Iterable[str]) -> str:
-    """`n1, n2 and n3`."""
-    *most, last = [*names] or ["no node"]
-    return f"{', '.join(most)} and {last}" if most else last
+    """Join names in the form `n1, n2 and n3`."""
+    *leading, last = [*names] or ["no node"]
+    return f"{', '.join(leading)} and {last}" if leading else last
 
 
 class MessageReader:
-    """Reads the messages of one run, in the order in which they are sent."""
+    """A stateful labeler that must see a run's messages in the order sent."""
 
     def __init__(self) -> None:
         self._names: dict[int, str] = {}
-        """Member id → name."""
+        """Node names by member ID."""
         self._questions: dict[tuple[str, int], str] = {}
-        """(who asked, number) → the keys of the question."""
+        """The keys of recent requests, by (requesting node, request ID)."""
 
     def meet(self, name: str) -> None:
-        """There is a node of this name."""
+        """Register a node so that its member ID can be shown as a name."""
         self._names[member_id(name)] = name
 
     def read(self, sender: str, receiver: str, message: peers.PeerMessage) -> Told:
-        """A message in words."""
+        """Return the label for a message, and remember its keys if it is a request."""
         kind = KINDS[type(message)]
         if kind.group == GOSSIP:
             return Told(kind, "", self._gossip_text(message))
-        words = _WORDS_OF.get(type(message))
-        if words is None:
+        describe = _WORDS_OF.get(type(message))
+        if describe is None:
             key = self._questions.get((receiver, getattr(message, "id", 0)), "")
             return Told(kind, key, _ANSWERS.get(type(message), _no_text)(message))
-        keys, text = words(message)
-        asker = message.origin if isinstance(message, peers.RelayedPut) else sender
-        question = message.put if isinstance(message, peers.RelayedPut) else message
-        self._remember(asker, getattr(question, "id", 0), keys)
+        keys, text = describe(message)
+        requester = message.origin if isinstance(message, peers.RelayedPut) else sender
+        request = message.put if isinstance(message, peers.RelayedPut) else message
+        self._remember(requester, getattr(request, "id", 0), keys)
         return Told(kind, keys, text)
 
     def _gossip_text(self, message: peers.PeerMessage) -> str:
-        """Heartbeats, and whom members miss: `n1:12 n2:9 suspects n3`."""
+        """Summarize gossiped heartbeats and suspicions, as in `n1:12 n2:9 suspects n3`."""
         if isinstance(message, peers.GossipDigest):
             entries = decode_digest(message.entries)
-            return " ".join(f"{self._name(one.member)}:{one.heartbeat}" for one in entries)
+            return " ".join(f"{self._name(entry.member)}:{entry.heartbeat}" for entry in entries)
         if isinstance(message, peers.GossipReply | peers.GossipDeltas):
             return " ".join(self._news(delta) for delta in message.deltas) or "none"
         return ""
 
     def _news(self, delta: peers.MemberDelta) -> str:
         accused = delta.values.get(StateKey.ACCUSED)
-        missed = decode_accused(accused[1]) if accused and isinstance(accused[1], bytes) else ()
-        told = f"{self._name(delta.member)}:{delta.heartbeat}"
-        return f"{told} suspects {listed(map(self._name, missed))}" if missed else told
+        suspects = decode_accused(accused[1]) if accused and isinstance(accused[1], bytes) else ()
+        text = f"{self._name(delta.member)}:{delta.heartbeat}"
+        return f"{text} suspects {listed(map(self._name, suspects))}" if suspects else text
 
     def _name(self, member: int) -> str:
         return self._names.get(member, "unknown")
@@ -240,8 +242,8 @@ def _no_text(message: Any) -> str:
 
 
 def _put_words(message: Any) -> tuple[str, str]:
-    stands_for = getattr(message, "stands_for", "")
-    hint = f", with a hint for {stands_for}" if stands_for else ""
+    hint_target = getattr(message, "stands_for", "")
+    hint = f", with a hint for {hint_target}" if hint_target else ""
     return text_of(message.key), copy_text(message.content) + hint
 
 
@@ -272,29 +274,32 @@ def _hashes_text(message: repairs.MerkleQuery) -> str:
 
 
 def _copies_words(message: Any) -> tuple[str, str]:
-    copies = [copy_text(one[-2]) for one in message.copies]
-    return _keys_text(one[0] for one in message.copies), copies[0] if len(copies) == 1 else ""
+    records = [copy_text(entry[-2]) for entry in message.copies]
+    return _keys_text(entry[0] for entry in message.copies), records[0] if len(records) == 1 else ""
 
 
 _WORDS_OF: Final[dict[type, Callable[[Any], tuple[str, str]]]] = {
     peers.ReplicaPut: _put_words,
     repairs.HandoffPut: _put_words,
-    peers.ReplicaPuts: lambda one: (_keys_text(put[0] for put in one.puts), ""),
+    peers.ReplicaPuts: lambda message: (_keys_text(put[0] for put in message.puts), ""),
     peers.RelayedPut: _relayed_words,
-    peers.ReplicaGet: lambda one: (text_of(one.key), ""),
-    peers.ReplicaGets: lambda one: (_keys_text(get[0] for get in one.gets), ""),
+    peers.ReplicaGet: lambda message: (text_of(message.key), ""),
+    peers.ReplicaGets: lambda message: (_keys_text(get[0] for get in message.gets), ""),
     peers.Forward: _forward_words,
-    repairs.HomeCopies: lambda one: (_keys_text(copy[0] for copy in one.copies), ""),
+    repairs.HomeCopies: lambda message: (_keys_text(copy[0] for copy in message.copies), ""),
     repairs.RepairKeys: _copies_words,
-    repairs.MerkleKeys: lambda one: ("", _keys_text(key for key, _ in one.entries) or "none"),
-    repairs.MerkleQuery: lambda one: (
+    repairs.MerkleKeys: lambda message: (
         "",
-        "end of exchange" if one.closing else _hashes_text(one),
+        _keys_text(key for key, _ in message.entries) or "none",
     ),
-    repairs.ReapQuestion: lambda one: (_keys_text(key for key, _ in one.keys), ""),
-    repairs.ReapOrder: lambda one: (_keys_text(key for key, _ in one.keys), ""),
+    repairs.MerkleQuery: lambda message: (
+        "",
+        "end of exchange" if message.closing else _hashes_text(message),
+    ),
+    repairs.ReapQuestion: lambda message: (_keys_text(key for key, _ in message.keys), ""),
+    repairs.ReapOrder: lambda message: (_keys_text(key for key, _ in message.keys), ""),
 }
-"""Questions, and what else names its keys: (keys, what it carries)."""
+"""Functions that return (keys, payload) for requests and other self-describing messages."""
 
 
 def _state_text(message: Any) -> str:
@@ -312,14 +317,14 @@ def _report_text(message: peers.ReplicaPutReport) -> str:
 _ANSWERS: Final[dict[type, Callable[[Any], str]]] = {
     peers.ReplicaGetReply: _state_text,
     peers.ReplicaPutReport: _report_text,
-    peers.ReplicaRefused: lambda one: printable(one.reason),
-    peers.ForwardReply: lambda one: reply_text(one.reply),
-    repairs.MerkleReply: lambda one: counted(len(one.differing), "mismatch", "mismatches"),
-    repairs.MerkleKeysReply: lambda one: (
-        _keys_text([entry[0] for entry in (*one.entries, *one.copies)]) or "none"
+    peers.ReplicaRefused: lambda message: printable(message.reason),
+    peers.ForwardReply: lambda message: reply_text(message.reply),
+    repairs.MerkleReply: lambda message: counted(len(message.differing), "mismatch", "mismatches"),
+    repairs.MerkleKeysReply: lambda message: (
+        _keys_text([entry[0] for entry in (*message.entries, *message.copies)]) or "none"
     ),
-    repairs.RepairKeysReply: lambda one: _keys_text(copy[0] for copy in one.copies),
-    maps.MapNews: lambda one: "",
-    maps.MapStatus: lambda one: f"epoch {one.epoch}",
+    repairs.RepairKeysReply: lambda message: _keys_text(copy[0] for copy in message.copies),
+    maps.MapNews: lambda message: "",
+    maps.MapStatus: lambda message: f"epoch {message.epoch}",
 }
-"""What an answer carries."""
+"""Functions that return the payload text of a response."""

@@ -1,13 +1,13 @@
-"""Runs as text files: a line for the cluster, then a step a line.
+"""Lab scripts: text files with an optional `cluster` line followed by one step per line.
 
-    # what a crash between storing and answering does
+    # crash a replica after it stores a write but before it replies
     cluster nodes=3 seed=7
 
     put cart apples --via n1
     crash n2 --before-answer
 
-Empty lines and what follows a `#` are for people. Without a line for the cluster it has three
-nodes. On the dashboard a file opens where the line `here` stands, and its reader takes the rest.
+Blank lines and `#` comments are ignored. The default cluster has three nodes. The dashboard runs a
+script up to the line `here`, and leaves the remaining steps to the user.
 """
 
 from __future__ import annotations
@@ -26,41 +26,46 @@ POSSIBLE_TOLD_MAX = 8
 
 
 class ScriptError(InvalidRequestError):
-    """A line of a file is wrong, or its step is not possible there."""
+    """A script line is invalid, or its step is impossible at that point in the run."""
 
 
 class NumberedLine(NamedTuple):
-    """A line with a step."""
+    """A script line and its 1-based line number."""
 
     number: int
     text: str
 
 
 class Script(NamedTuple):
-    """A file that was read."""
+    """A parsed lab script."""
 
     source: str
     settings: Settings
     lines: list[NumberedLine]
     here: int | None = None
-    """How many steps are taken when it opens on the dashboard; None: all."""
+    """The number of steps that the dashboard runs on opening the script. None means all."""
 
     def begin(self) -> Run:
-        """The run before its first step."""
+        """Return a run with the script's settings and no steps."""
         return Run(self.settings)
 
     def play(self, run: Run) -> Iterator[Taken]:
-        """Take all steps, one after the other. Raises `ScriptError`, and `RefutedError` where
-        something else was expected."""
+        """Execute the steps in order, yielding the result of each.
+
+        Raise `ScriptError` if a step is impossible, or `RefutedError` if an `expect` step fails.
+        """
         for line in self.lines:
             try:
-                taken = run.take(line.text)
+                result = run.take(line.text)
             except StoreError as error:
                 raise _wrong(self.source, line, error, run.possible()) from error
-            yield taken
+            yield result
 
     def opened(self) -> Run:
-        """The run as its reader finds it; `Run.forth` takes what is left. Raises `ScriptError`."""
+        """Return a run that has executed the steps before `here`.
+
+        The remaining steps are queued for `Run.redo`. Raise `ScriptError` if a line is invalid.
+        """
         end = len(self.lines) if self.here is None else self.here
         first, later = self.lines[:end], self.lines[end:]
         for line in later:
@@ -73,7 +78,7 @@ class Script(NamedTuple):
         return run
 
     def played(self) -> Run:
-        """The run after all steps. Raises `ScriptError`."""
+        """Return a run that has executed every step. Raise `ScriptError` if one is impossible."""
         run = self.begin()
         for _ in self.play(run):
             pass
@@ -81,9 +86,10 @@ class Script(NamedTuple):
 
 
 def read_script(text: str, source: str = "the script", usual: Sequence[str] = ()) -> Script:
-    """Read a file; `source` names it in errors. Raises `ScriptError`.
+    """Parse a script, or raise `ScriptError`.
 
-    `usual`: the settings, if it has no line for the cluster.
+    `source` names the script in error messages. `default_settings` applies if the script has no
+    `cluster` line.
     """
     lines = [
         NumberedLine(number, line.strip())
@@ -98,8 +104,8 @@ def read_script(text: str, source: str = "the script", usual: Sequence[str] = ()
             raise _wrong(source, first, error, []) from error
     else:
         settings = read_settings(usual)
-    words = [line.text.partition("#")[0].strip() for line in lines]
-    here = words.index(HERE) if HERE in words else None
+    statements = [line.text.partition("#")[0].strip() for line in lines]
+    here = statements.index(HERE) if HERE in statements else None
     if here is not None:
         del lines[here]
     return Script(source, settings, lines, here)
@@ -108,14 +114,14 @@ def read_script(text: str, source: str = "the script", usual: Sequence[str] = ()
 def _wrong(
     source: str, line: NumberedLine, error: ValueError | StoreError, possible: list[str]
 ) -> StoreError:
-    """What is wrong with a line, what was expected, and what would be possible there."""
+    """Build an error that names the failed line and suggests steps that are possible there."""
     message = error.message if isinstance(error, StoreError) else str(error)
     hint = error.hint if isinstance(error, StoreError) else ""
     if possible:
-        told = ", ".join(f"`{step}`" for step in possible[:POSSIBLE_TOLD_MAX])
-        before = f"{hint} " if hint.endswith("?") else hint and f"{hint}; "
-        hint = f"{before}steps available at this point include {told}"
-    where = f"line {line.number} of {source} ({line.text!r})"
+        suggestions = ", ".join(f"`{step}`" for step in possible[:POSSIBLE_TOLD_MAX])
+        prefix = f"{hint} " if hint.endswith("?") else hint and f"{hint}; "
+        hint = f"{prefix}steps available at this point include {suggestions}"
+    location = f"line {line.number} of {source} ({line.text!r})"
     if isinstance(error, RefutedError):
-        return RefutedError(f"{where}: {message}", error.hint)
-    return ScriptError(f"{where}: {message}", hint)
+        return RefutedError(f"{location}: {message}", error.hint)
+    return ScriptError(f"{location}: {message}", hint)

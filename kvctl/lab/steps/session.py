@@ -1,12 +1,12 @@
-"""A run: a cluster, and the steps that were taken with it.
+"""A lab run: a simulated cluster and the history of steps applied to it.
 
-    run = Run(read_settings(["nodes=3", "seed=7"]))
-    run.take("put cart apples --via n1").events    ("n1 stored cart = apples", ...)
+    run = Run(parse_settings(["nodes=3", "seed=7"]))
+    run.take("put cart apples --via n1").events    # ("n1 stored cart = apples", ...)
     run.take("deliver n1>n2 put")
-    run.back()                                     as if the last step had not been taken
+    run.undo()                                     # reverts the delivery
 
-A run is made of its settings and its steps alone: the same ones give the same run, on every
-machine. So a step is taken back by repeating the others.
+A run is fully determined by its settings and steps, on every platform. Undo relies on this: it
+replays all the steps except the last.
 """
 
 from __future__ import annotations
@@ -21,22 +21,24 @@ from kvctl.lab.steps.stepped_cluster import STEP_S, SteppedCluster
 from kvctl_node.errors import StoreError
 
 HERE = "here"
-"""The line of a file at which it opens on the dashboard."""
+"""The marker line at which the dashboard stops when it opens a script."""
 FOLLOWERS = 12
-"""So many more clusters follow the run, each a step behind the one before. A step back uses one up.
-A cluster cannot be copied, because nodes wait inside generators. So when none is left, the whole
-run is repeated."""
+"""The number of spare clusters kept for undo, each one step behind the previous.
+
+Every undo consumes a follower. Clusters cannot be copied because nodes hold suspended generators,
+so the run is replayed from the start when no follower is left.
+"""
 
 
 class Taken(NamedTuple):
-    """A step that was taken."""
+    """An executed step and its effects."""
 
     line: str
-    """As it was written."""
+    """The step as the user wrote it."""
     events: tuple[str, ...]
-    """What it changed, one line per event."""
+    """The step's effects, one line per event."""
     entries: tuple[Entry, ...]
-    """What happened."""
+    """The journal entries that the step produced."""
 
     @property
     def said(self) -> str:
@@ -45,17 +47,17 @@ class Taken(NamedTuple):
 
 
 class Run:
-    """A cluster whose time stands still between steps."""
+    """A simulated cluster that advances only when a step is taken, with undo and redo."""
 
     def __init__(self, settings: Settings | None = None, steps: Iterable[str] = ()) -> None:
-        """Raises `StoreError` if one of the steps cannot be taken."""
+        """Create a run and execute `steps`. Raise `StoreError` if a step is impossible."""
         self.settings = settings or read_settings()
         self._cluster: SteppedCluster | None = self._begin()
         self.taken: list[Taken] = []
         self.undone: list[str] = []
-        """Steps that were taken back, or that a file has for later, the next one last."""
+        """Steps that were undone or that a script has yet to run. The next step is last."""
         self._followers: list[SteppedCluster] = []
-        """More clusters, some steps behind: the ways back, the nearest first."""
+        """Spare clusters that lag behind the run to make undo fast, most advanced first."""
         for line in steps:
             self.take(line)
 
@@ -64,55 +66,58 @@ class Run:
 
     @property
     def cluster(self) -> SteppedCluster:
-        """As it is after the steps. After steps back it is made when somebody looks, once."""
+        """The cluster in its current state. After an undo, it is rebuilt on first access."""
         if self._cluster is None:
             self._cluster = self._repeated()
         return self._cluster
 
     @property
     def lines(self) -> list[str]:
-        """The steps, as they were written."""
-        return [one.line for one in self.taken]
+        """The executed steps, as the user wrote them."""
+        return [step.line for step in self.taken]
 
     @property
     def text(self) -> str:
-        """The run as a file: it opens here, with the steps that were taken back still to come."""
+        """The run as a script, with any undone steps after a `here` marker."""
         later = [HERE, *reversed(self.undone)] if self.undone else []
         return "".join(f"{line}\n" for line in (self.settings.line, *self.lines, *later))
 
-    # ------------------------------------------------------------ forward
+    # ------------------------------------------------------------ execution and redo
 
     def take(self, line: str) -> Taken:
-        """Take a step. Raises `StoreError` if it is not possible; then nothing has changed."""
-        taken = self._take(line)
+        """Execute a step and clear the redo stack.
+
+        Raise `StoreError` if the step is impossible, leaving the run unchanged.
+        """
+        result = self._take(line)
         self.undone.clear()
-        return taken
+        return result
 
     def _take(self, line: str) -> Taken:
-        told, before = len(self.cluster.journal), _progress(self.cluster)
+        journal_start, before = len(self.cluster.journal), _progress(self.cluster)
         try:
             _apply(self.cluster, line)
         except StoreError:
             if _progress(self.cluster) != before:
-                self._cluster = None  # it failed half-way
+                self._cluster = None  # The step was partly applied, so force a replay.
             raise
-        entries = tuple(self.cluster.journal[told:])
+        entries = tuple(self.cluster.journal[journal_start:])
         self.taken.append(Taken(line.strip(), event_lines(entries), entries))
         return self.taken[-1]
 
     def forth(self) -> Taken | None:
-        """Take the step again that was taken back last; None if there is none.
+        """Execute the most recently undone step, or return None if there is none.
 
-        Raises `StoreError` if it is not possible; then nothing has changed.
+        Raise `StoreError` if the step is impossible, leaving the run unchanged.
         """
         if not self.undone:
             return None
-        taken = self._take(self.undone[-1])
+        result = self._take(self.undone[-1])
         self.undone.pop()
-        return taken
+        return result
 
     def possible(self) -> list[str]:
-        """Steps that can be taken now, besides those of clients and operators."""
+        """Return the steps that are currently possible, excluding client and operator steps."""
         cluster = self.cluster
         names = [name for name, _ in cluster.air.named()]
         steps = [f"{verb} {name}" for verb in ("deliver", "drop", "duplicate") for name in names]
@@ -120,47 +125,51 @@ class Run:
             steps.append(f"{'restart' if cluster.hosts[name].node is None else 'crash'} {name}")
         return [*steps, "time", *(["heal"] if cluster.faults else [])]
 
-    # ------------------------------------------------------------ back
+    # ------------------------------------------------------------ undo
 
     def back(self, count: int = 1) -> None:
-        """Take steps back."""
+        """Undo the last `count` steps."""
         kept = max(0, len(self.taken) - count)
         self.undone += reversed(self.lines[kept:])
         del self.taken[kept:]
         self._cluster = None
-        self._followers = [one for one in self._followers if one.steps <= kept]
+        self._followers = [follower for follower in self._followers if follower.steps <= kept]
 
     def _repeated(self) -> SteppedCluster:
-        """Another cluster that has taken all steps."""
+        """Return a cluster that has executed every step, starting from a follower if possible."""
         nearest = self._followers.pop(0) if self._followers else self._begin()
         for line in self.lines[nearest.steps :]:
             _apply(nearest, line)
         return nearest
 
     def prepare(self, steps_back: int = FOLLOWERS) -> bool:
-        """Repeat one step ahead of time, for the next steps back. False: they are all prepared."""
-        for place in range(min(steps_back, len(self.taken))):
-            if place == len(self._followers):
+        """Do one unit of replay work to speed up future undos. Return False if none is left."""
+        for index in range(min(steps_back, len(self.taken))):
+            if index == len(self._followers):
                 self._followers.append(self._begin())
                 return True
-            follower = self._followers[place]
-            if follower.steps < len(self.taken) - place - 1:
+            follower = self._followers[index]
+            if follower.steps < len(self.taken) - index - 1:
                 _apply(follower, self.taken[follower.steps].line)
                 return True
         return False
 
 
 def _progress(cluster: SteppedCluster) -> tuple[int, float, int]:
-    """What has happened so far. Even a turn in which a node only refuses keeps a slow one busy."""
-    return len(cluster.journal), cluster.time_s, sum(one.turns for one in cluster.hosts.values())
+    """Return a value that changes whenever the cluster does.
+
+    It includes the turn count because even a turn that only rejects a request keeps a slow node
+    busy.
+    """
+    return len(cluster.journal), cluster.time_s, sum(host.turns for host in cluster.hosts.values())
 
 
 def _apply(cluster: SteppedCluster, line: str) -> None:
-    """Take a step in a cluster."""
-    kind, words = read_step(line)
+    """Execute one step on a cluster, then advance the clock by `STEP_S`."""
+    kind, args = read_step(line)
     cluster.steps += 1
     try:
-        kind.take(cluster, words)
+        kind.take(cluster, args)
     except StoreError:
         cluster.steps -= 1
         raise

@@ -1,10 +1,10 @@
-"""What a run is built from, as it stands in the first line of a file.
+"""The settings of a run, as given on the first line of a script.
 
     cluster nodes=5 seed=7 r=1 w=1 mode=strict timing.gossip_interval_ms=500
 
-`nodes` and `seed` are numbers, and `n`, `r`, `w` and `mode` are the quorum. `dc` has a letter for
-the data center of each node, as in `aaabbb`, and `zones` one for its zone. All else has the names
-of a configuration file.
+`nodes` and `seed` are integers, and `n`, `r`, `w` and `mode` configure the quorum. `dc` assigns
+data centers with one letter per node, as in `aaabbb`, and `zones` assigns zones in the same way.
+All other settings have the same names as in a configuration file.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from kvctl_node.config.loader import parse_config
 from kvctl_node.errors import ConfigError
 
 CLUSTER = "cluster"
-"""The first word of the line that has the settings."""
+"""The keyword that starts the settings line."""
 NODES = 3
 QUORUM = ("n", "r", "w", "mode")
 USUAL = {
     "partitions": 64,
-    # A comparison begins when somebody asks for it, and then goes on at once.
+    # Anti-entropy runs only on request, and is effectively unthrottled.
     "repair": {"compare_interval_ms": 0, "keys_per_s": 10_000_000},
     "limits": {"writes_told_per_s": 0},
     "cluster_id": "lab",
@@ -34,38 +34,38 @@ USUAL = {
 
 
 class Settings(NamedTuple):
-    """A cluster, and the seed of all chance in it."""
+    """The cluster configuration and random seed of a run."""
 
     config: ClusterConfig
     seed: int
     words: tuple[str, ...] = ()
-    """As they were given: NAME=VALUE."""
+    """The NAME=VALUE arguments as the user wrote them."""
 
     @property
     def line(self) -> str:
-        """The line that says so."""
+        """The `cluster` line that reproduces these settings."""
         return " ".join((CLUSTER, *map(quoted, self.words)))
 
 
 def read_settings(words: Iterable[str] = ()) -> Settings:
-    """The settings that these words make. Raises `ConfigError`."""
+    """Parse NAME=VALUE arguments into settings. Raise `ConfigError` if one is invalid."""
     words = tuple(words)
-    given = read_pairs(words)
-    seed = _number(given, "seed", 0)
-    centers, zones = given.pop("dc", ""), given.pop("zones", "")
-    count = _number(given, "nodes", len(centers or zones) or NODES)
+    values = read_pairs(words)
+    seed = _number(values, "seed", 0)
+    dcs, zones = values.pop("dc", ""), values.pop("zones", "")
+    count = _number(values, "nodes", len(dcs or zones) or NODES)
     document: dict[str, Any] = {**msgspec.json.decode(msgspec.json.encode(USUAL))}
     names = [f"n{number}" for number in range(1, count + 1)]
     document["nodes"] = [
-        {"name": name, "dc": centers[place : place + 1], "zone": zones[place : place + 1]}
-        for place, name in enumerate(names)
+        {"name": name, "dc": dcs[index : index + 1], "zone": zones[index : index + 1]}
+        for index, name in enumerate(names)
     ]
-    document["quorum"] = _quorum(count, centers)
-    if centers:
-        document["replicas"] = usual_replicas(centers)
-    for name, value in given.items():
-        whole = f"quorum.{name}" if name in QUORUM else name
-        section, _, field = whole.partition(".")
+    document["quorum"] = _quorum(count, dcs)
+    if dcs:
+        document["replicas"] = usual_replicas(dcs)
+    for name, value in values.items():
+        path = f"quorum.{name}" if name in QUORUM else name
+        section, _, field = path.partition(".")
         if not field:
             document[section] = value
         elif isinstance(document.setdefault(section, {}), dict):
@@ -82,12 +82,14 @@ def _quorum(nodes: int, centers: str) -> dict[str, int]:
 
 
 def read_pairs(words: Iterable[str]) -> dict[str, str]:
-    """Name → value, of words such as `r=1`. Raises `ConfigError`."""
+    """Parse arguments such as `r=1` into a dict. Raise `ConfigError` if one is malformed."""
     pairs = {}
-    for word in words:
-        name, equals, value = word.partition("=")
+    for assignment in words:
+        name, equals, value = assignment.partition("=")
         if not (name and equals and value):
-            raise ConfigError(f"invalid setting {word!r}", hint="use NAME=VALUE, such as `r=1`")
+            raise ConfigError(
+                f"invalid setting {assignment!r}", hint="use NAME=VALUE, such as `r=1`"
+            )
         pairs[name] = value
     return pairs
 

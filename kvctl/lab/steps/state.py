@@ -1,4 +1,4 @@
-"""The state of a run as data: its nodes, what they hold and believe, and the messages under way."""
+"""The JSON document for a run: each node's data and liveness view, and the in-flight messages."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from kvctl_node.causality.dvvset import decode_object
 
 
 def document_of(run: Run) -> LabDocument:
-    """All that is to be known of a run."""
+    """Return the complete state of a run as a document."""
     cluster = run.cluster
     return LabDocument(
         cluster=run.settings.line,
         time_ms=round(run.cluster.time_s * 1000),
-        steps=[LabStep(one.line, one.said) for one in run.taken],
+        steps=[LabStep(step.line, step.said) for step in run.taken],
         nodes=[node_state(cluster, cluster.hosts[name]) for name in cluster.config.names],
         messages=messages_of(run),
     )
 
 
 def messages_of(run: Run) -> list[LabMessage]:
-    """The messages under way."""
+    """Return a document for each in-flight message."""
     return [
         LabMessage(
             flight.sender,
@@ -39,29 +39,34 @@ def messages_of(run: Run) -> list[LabMessage]:
 
 
 def node_state(cluster: SteppedCluster, host: Host) -> LabNode:
-    """What a node holds and believes. A disk outlives its process."""
-    beliefs: dict[str, str] = {}
+    """Return a node's stored data and, if the node is running, its liveness view."""
+    liveness: dict[str, str] = {}
     if host.node is not None:
-        believed = host.node.beliefs(cluster.now_of(host))
-        beliefs = {name: one.state for name, one in sorted(believed.items()) if name != host.name}
+        peers = host.node.beliefs(cluster.now_of(host))
+        liveness = {name: peer.state for name, peer in sorted(peers.items()) if name != host.name}
     hints: dict[str, list[str]] = {}
     for key, targets in sorted(host.storage.hints.by_key().items()):
         for target in sorted(targets):
             hints.setdefault(target, []).append(text_of(key))
-    copies = {text_of(key): copy_in(host, at, key) for at, key in host.storage.committed_places()}
+    records = {
+        text_of(key): copy_in(host, partition, key)
+        for partition, key in host.storage.committed_places()
+    }
     return LabNode(
         name=host.name,
         state="down" if host.node is None else "up",
-        beliefs=beliefs,
+        beliefs=liveness,
         hints=hints,
-        copies=dict(sorted(copies.items())),
+        copies=dict(sorted(records.items())),
     )
 
 
 def copy_in(host: Host, partition: int, key: bytes) -> LabCopy:
-    """What a disk holds of a key."""
+    """Return the siblings and vector clock that a host's disk holds for a key."""
     record = host.storage.committed(partition, key)
     assert record is not None
     stored = decode_object(record.content)
-    values = [None if one.value is None else text_of(one.value) for one in stored.siblings]
+    values = [
+        None if sibling.value is None else text_of(sibling.value) for sibling in stored.siblings
+    ]
     return LabCopy(values, fold_version(stored.context))

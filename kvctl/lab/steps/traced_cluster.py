@@ -1,8 +1,8 @@
-"""A virtual cluster that keeps its messages in the air, and tells what happens.
+"""A simulated cluster that holds messages in flight and records events in a journal.
 
-It is the `VirtualCluster` of the scenarios. Messages wait until somebody delivers them, except
-those of groups that pass by themselves, such as gossip. What happens is read off the real nodes:
-what they commit, send, record and answer.
+It extends the `SimulatedCluster` that the scenario tests use. Messages wait for a `deliver` step
+unless their group, such as gossip, is delivered automatically. The journal is derived from what the
+real nodes commit, send, emit and reply.
 """
 
 from __future__ import annotations
@@ -52,14 +52,14 @@ from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.topology.initial import founding_map
 
 LATENCY_S = 0.0002
-"""How long a message takes that passes by itself."""
+"""The latency of an automatically delivered message."""
 PASSING = (PINGS, GOSSIP, MAP)
-"""The groups that pass by themselves, unless somebody holds them."""
+"""The message groups that are delivered automatically until a `hold` step names them."""
 SAID_OTHERWISE = KEY_EVENTS | {
     *("sibling_created", "siblings_settled", "copies_brought_home", "merkle_built"),
     *("peer_reachable", "peer_unreachable", "map_chain_read"),
 }
-"""Events that tell what copies or other events tell already."""
+"""Node events that are left out of the journal because other entries cover them."""
 KEYS_TOLD_MAX = 3
 CRASH_POINTS = {
     DeathStep.BEFORE_COMMIT: "before committing",
@@ -70,41 +70,41 @@ _CRASHES = {f"died {step.value}": f"crashed {when}" for step, when in CRASH_POIN
 
 
 class WatchedCluster(VirtualCluster):
-    """Nodes n1..nN; all that happens is written to the journal."""
+    """A simulated cluster of nodes n1..nN that records its activity in `journal`."""
 
-    checks_invariants = False  # to take a step back repeats all others, which should be quick
+    checks_invariants = False  # Undo replays the run, so steps must be fast.
 
     def __init__(self, config: ClusterConfig, seed: int) -> None:
         self.air = Air()
         self.log = ClientLog()
         self.journal: list[Entry] = []
         self.node_events: list[NodeEvent] = []
-        """All that the nodes have told."""
+        """Every event that the nodes have emitted."""
         self.steps = 0
-        """How many were taken, with the one that is under way."""
+        """The number of steps executed, including the one in progress."""
         self.passing = set(PASSING)
         self.faults: list[LinkFault] = []
-        """What links lose messages, and how many they have lost."""
+        """The active link faults, with their counts of dropped messages."""
         self.keys_asked: dict[bytes, None] = {}
-        """The keys that clients spoke of, the last one last."""
+        """An ordered set of the keys that clients have requested, most recent last."""
         self.writers: dict[str, int] = {}
-        """Client → the number by which nodes know it."""
+        """Numeric client IDs by client name."""
         self.seen: dict[tuple[str, bytes], bytes] = {}
-        """(client, key) → the token of the context that it got last."""
+        """The most recent causal context token for each (client, key)."""
         self.waiting: dict[str, list[ClientPut | ClientGet]] = {}
-        """Node → requests that wait for the next one, to share its frame."""
+        """Requests held back by `--with-next` to share a frame with the next request, by node."""
         self.backups: dict[str, DiskImage] = {}
-        """Node → the copy of its disk."""
+        """Disk snapshots by node."""
         self.disturbed: list[bool] = []
-        """Second of the run → whether links were cut then, or a node was down."""
+        """For each second of the run, whether a link was cut or a node was down."""
         self.planned: PlanAnswer | None = None
-        """The last change of the members that was planned."""
+        """The most recently planned membership change."""
         self.measured: tuple[WorkloadOptions, list[Measurement]] | None = None
-        """What the last benchmark was about, and what its client found."""
+        """The options and measurements of the most recent benchmark."""
         self.listed: list[bytes] = []
-        """The keys that a client listed last."""
+        """The keys returned by the most recent scan."""
         self.asked: dict[int, tuple[str, bytes]] = {}
-        """Unanswered request → who asked, for which key."""
+        """The client and key of each request that awaits a reply, by request ID."""
         self._reader = MessageReader()
         self._told: Counter[tuple[str, int]] = Counter()
         super().__init__(config=config, seed=seed, latency_s=(LATENCY_S, LATENCY_S))
@@ -118,17 +118,17 @@ class WatchedCluster(VirtualCluster):
 
     @property
     def ring(self) -> PartitionMap:
-        """The ring in force; if no node runs, that of the configuration."""
+        """The active ring, or the configured initial ring if no node is running."""
         return super().ring if self.running() else founding_map(self.config).ring
 
     @property
     def quorum(self) -> QuorumConfig:
-        """N, R, W and mode in force."""
+        """The active values of N, R, W and the quorum mode."""
         running = self.running()
         return self.node(running[0]).parts.quorum.config if running else self.config.quorum
 
     def awake(self) -> list[str]:
-        """The nodes that run, and are not paused."""
+        """Return the names of the nodes that are running and not paused."""
         return [name for name in self.running() if not self.hosts[name].paused]
 
     def _look_around(self) -> None:
@@ -136,26 +136,26 @@ class WatchedCluster(VirtualCluster):
         self.time.after(1.0, self._look_around)
 
     def copy_at(self, name: str, key: bytes) -> bytes:
-        """What a disk holds of a key, b"" if nothing."""
+        """Return the encoded record that a node has committed for a key, or b"" if it has none."""
         storage = self.hosts[name].storage
         record = storage.committed(partition_of(key, self.config.partitions), key)
         return b"" if record is None else record.content
 
     def faults_at(self, name: str) -> tuple[LinkFault, ...]:
-        """What links of a node lose messages, and how many each fault has hit."""
+        """Return the faults that affect a node's links, with their counts of dropped messages."""
         return tuple(fault.at(name) for fault in self.faults if fault.touches(name))
 
     def note(self, node: str, text: str) -> None:
-        """Something happened at a node; "": for all."""
+        """Add an event to the journal. Pass "" as `node` for a cluster-wide event."""
         self.journal.append(Entry(EntryKind.HAPPENED, node, text))
 
     def tell_of(self, kind: EntryKind, flight: Flight) -> None:
-        """Something happened to a message."""
-        told = flight.told
-        words = (told.line, flight.receiver, told.kind.word, told)
-        self.journal.append(Entry(kind, flight.sender, *words))
+        """Record in the journal that a message was sent, delivered or lost."""
+        label = flight.told
+        fields = (label.line, flight.receiver, label.kind.word, label)
+        self.journal.append(Entry(kind, flight.sender, *fields))
 
-    # ------------------------------------------------------------ what the world tells
+    # ------------------------------------------------------------ simulator hooks
 
     def on_new_host(self, host: Host) -> None:
         self._reader.meet(host.name)
@@ -175,7 +175,7 @@ class WatchedCluster(VirtualCluster):
         super().on_event(name, event)
         generation = self.node(name).identity.generation
         self._told[name, generation] += 1
-        told = NodeEvent(
+        node_event = NodeEvent(
             at_ms=self.now_of(self.hosts[name]).wall_ms,
             node=name,
             generation=generation,
@@ -184,9 +184,9 @@ class WatchedCluster(VirtualCluster):
             fields=event.fields,
             clock=event.clock,
         )
-        self.node_events.append(told)
+        self.node_events.append(node_event)
         if event.kind not in SAID_OTHERWISE:
-            self.note(name, plain_words([told]).removeprefix(f"{name} "))
+            self.note(name, plain_words([node_event]).removeprefix(f"{name} "))
 
     def on_reply(self, name: str, reply: ClientReply) -> None:
         super().on_reply(name, reply)
@@ -201,7 +201,7 @@ class WatchedCluster(VirtualCluster):
         self.journal.append(Entry(EntryKind.ANSWERED, name, reply_text(reply), client))
 
     def _keep(self, receiver: str, frame: PeerFrame) -> bool:
-        """Keep a message in the air, unless its group passes by itself."""
+        """Hold a message in flight and return True, unless its group is delivered automatically."""
         [message] = frame.messages
         if KINDS[type(message)].group in self.passing:
             return False
@@ -218,27 +218,27 @@ class WatchedCluster(VirtualCluster):
         return True
 
     def _gets_through(self, sender: str, receiver: str, message: PeerMessage) -> bool:
-        """Whether no fault loses it."""
-        gets_through = True
-        for place, fault in enumerate(self.faults):
+        """Return True if no fault drops the message. Count a hit on every fault that does."""
+        passes = True
+        for index, fault in enumerate(self.faults):
             types = MESSAGE_KINDS.get(fault.messages, (object,))
             if (sender, receiver) in fault.links and isinstance(message, types):
-                self.faults[place] = replace(fault, hits=fault.hits + 1)
-                gets_through = False
-        return gets_through
+                self.faults[index] = replace(fault, hits=fault.hits + 1)
+                passes = False
+        return passes
 
     def _on_message(
         self, sender: str, receiver: str, message: PeerMessage, arrives_s: float | None
     ) -> None:
-        """Tell that a message was lost on a link that is cut."""
+        """Record the loss of a manually delivered message on a cut link."""
         if arrives_s is None and KINDS[type(message)].group not in self.passing:
-            told = self._reader.read(sender, receiver, message)
-            lost = Flight(sender=sender, receiver=receiver, message=message, data=b"", told=told)
+            label = self._reader.read(sender, receiver, message)
+            lost = Flight(sender=sender, receiver=receiver, message=message, data=b"", told=label)
             self.tell_of(EntryKind.LOST, lost)
 
 
 def _context_in(reply: ClientReply) -> bytes:
-    """What a client has seen with this answer, b"" if nothing."""
+    """Return the encoded causal context in a reply, or b"" if it has none."""
     if isinstance(reply, PutDone):
         return reply.context
     if isinstance(reply, GetDone) and reply.content:
@@ -247,27 +247,27 @@ def _context_in(reply: ClientReply) -> bytes:
 
 
 class DiskWatch:
-    """Tells what the commits of a node change."""
+    """A disk observer that writes a node's committed changes to the journal."""
 
     def __init__(self, cluster: WatchedCluster, name: str, storage: MemoryStorageEngine) -> None:
         self._cluster, self._name, self._storage = cluster, name, storage
 
     def on_put(self, place: Position, old: Record | None, new: Record | None) -> None:
-        """It counts when it is committed."""
+        """Ignore the write until it is committed."""
 
     def on_crash(self) -> None:
-        """What was not committed never happened."""
+        """Do nothing, because uncommitted writes were never journaled."""
 
     def on_commit(self, records: dict[Position, Record | None]) -> None:
-        """Tell which copies change."""
+        """Journal the records that the commit stores or removes."""
         stored: list[tuple[bytes, bytes]] = []
         dropped: list[tuple[bytes, bytes]] = []
-        for place, record in records.items():
-            before = self._storage.committed(*place)
+        for position, record in records.items():
+            before = self._storage.committed(*position)
             content = b"" if record is None else record.content
-            self._cluster.log.stored.setdefault(place.key, []).append(content)
+            self._cluster.log.stored.setdefault(position.key, []).append(content)
             if content != (b"" if before is None else before.content):
-                (stored if content else dropped).append((place.key, content))
+                (stored if content else dropped).append((position.key, content))
         self._tell("stored", stored)
         self._tell("removed", dropped)
 
@@ -286,7 +286,7 @@ class DiskWatch:
         return f"{key} = {self._copy_text(content)}"
 
     def _copy_text(self, content: bytes) -> str:
-        """Its versions, and the length of its version vector once that is more than the owners'."""
+        """Format a record's versions, adding the vector clock's size if it exceeds N entries."""
         entries = len(decode_object(content).context.vector)
         if entries <= self._cluster.config.quorum.n:
             return copy_text(content)

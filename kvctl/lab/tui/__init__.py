@@ -1,9 +1,9 @@
-"""The lab on the dashboard's pages, and the page that is its own.
+"""The lab's terminal UI: the dashboard, driven by a run, plus a page for the lab itself.
 
-* `lab_app`: the application. Keys and typed lines are steps, on every page.
-* `lab_page`: the messages under way, what each node holds, and the steps so far.
-* `lab_view`: a run as the view that the dashboard's pages show. `lab_lookups`: what single pages
-  look up besides.
-* `idle_work`: prepares steps back while nobody types.
-* `puzzle_app`: the same with a goal.
+* `app`: the application, which turns keys and typed commands into steps on every page.
+* `page`: the lab page, with in-flight messages, stored records and the step history.
+* `view`: converts a run to the dashboard's cluster view.
+* `lookups`: additional data for individual pages.
+* `precompute`: prepares undo states while the user is idle.
+* `puzzle_app`: the application with a puzzle goal.
 """

@@ -1,7 +1,7 @@
-"""The dashboard over a run: every key and every typed line is a step.
+"""The lab application, in which dashboard keys and typed commands become steps.
 
-The pages are those of the dashboard. A key that kills a node or cuts the network there makes an
-`Action` with the words of a command, and these words are a step here.
+The lab reuses the dashboard's pages. A key that kills a node or partitions the network produces an
+`Action` with kvctl command arguments, which the lab executes as a step.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ SAVE = ("save FILE", "Save the run as a lab script.")
 
 
 class LabApp(KvctlApp):
-    """Shows one run, and takes steps in it."""
+    """A dashboard that displays and controls one run."""
 
     TITLE = "kvctl lab"
     PAGES: ClassVar[Mapping[str, str]] = {
@@ -62,10 +62,10 @@ class LabApp(KvctlApp):
         )
         self.page = LabPage(lab)
         self.is_open = Event()
-        """Another thread may take steps now."""
+        """Set once the UI is ready for another thread to submit steps."""
 
     def on_mount(self) -> None:
-        """Use the time in which nobody does anything; Textual also calls the base class."""
+        """Start the idle-time worker. Textual also calls the base class's handler."""
         self.run_worker(self._idle_work.run())
         self.call_after_refresh(self.is_open.set)
 
@@ -74,20 +74,20 @@ class LabApp(KvctlApp):
 
     @property
     def is_read_only(self) -> bool:
-        """Everybody may take steps."""
+        """False, because the lab always accepts steps."""
         return False
 
     # ------------------------------------------------------------ steps
 
     def action_step(self, line: str) -> None:
-        """Take a step, and show what it changed."""
+        """Execute a step and display its effects or its error."""
         try:
             self.take_step(line)
         except StoreError as error:
             self.notify_line(error.message, BAD, error.hint)
 
     def take_step(self, line: str) -> None:
-        """The same for a play that is told here. Raises `StoreError` if it is not possible."""
+        """Execute a step and display its effects. Raise `StoreError` if it is impossible."""
         self._show_step(self.lab.take(line))
 
     def on_lab_page_takes(self, event: LabPage.Takes) -> None:
@@ -97,7 +97,7 @@ class LabApp(KvctlApp):
             self.action_type_step(f"{event.line} ")
 
     def _show_step(self, taken: Taken) -> None:
-        """The notice line has room for one event; the lab page lists them all."""
+        """Show a step's first event in the notice line. The lab page lists all of them."""
         first, *others = taken.events
         more = f" ({counted(len(others), 'more event')} on page 9)" if others else ""
         self._show_now(f"{first}{more}", OK)
@@ -107,16 +107,16 @@ class LabApp(KvctlApp):
         self._lab_feed.renew()
         for page in self.query(Page):
             page.revision += 1
-        stands_there = self.page.NAME == LabPage.NAME  # among the steps
-        self.notify_line("" if stands_there else said, style)
+        is_on_lab_page = self.page.NAME == LabPage.NAME  # Its history shows the same text.
+        self.notify_line("" if is_on_lab_page else said, style)
         self.paint()
 
     def action_type_step(self, begun: str) -> None:
-        """Let somebody type the rest of a step."""
+        """Open the command prompt with the beginning of a step filled in."""
         self._ask_command(begun)
 
     def action_seek(self, steps: int) -> None:
-        """One step back, or forth."""
+        """Undo one step if `steps` is negative, otherwise redo one."""
         if steps < 0:
             if not self.lab.taken:
                 self.notify_line("no steps to undo", DIM)
@@ -130,17 +130,17 @@ class LabApp(KvctlApp):
             self.call_later(self._show_taken_back, line, len(self.lab.taken))
         else:
             try:
-                taken = self.lab.forth()
+                result = self.lab.forth()
             except StoreError as error:
                 self.notify_line(error.message, BAD, error.hint)
                 return
-            if taken is None:
+            if result is None:
                 self.notify_line("no steps to redo", DIM)
             else:
-                self._show_step(taken)
+                self._show_step(result)
 
     def _show_taken_back(self, line: str, steps_left: int) -> None:
-        """Of keys that came in a row only the last is shown, as each may repeat the whole run."""
+        """Redraw only after the last of several queued undos, since each may replay the run."""
         if steps_left == len(self.lab.taken):
             self._show_now(f"undid `{line}`", DIM)
 
@@ -148,13 +148,13 @@ class LabApp(KvctlApp):
         self.action_seek(-1)
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Arrows go back and forth, as in a recording."""
+        """Enable the arrow keys for undo and redo, as when replaying a recording."""
         if action == "seek":
             return not self.is_typing and len(self.screen_stack) == 1
         return super().check_action("command" if action == "type_step" else action, parameters)
 
     def do(self, action: Action, *, undoes: bool = False) -> None:
-        """Take the step that has the words of this command, or lead to the nearest one."""
+        """Execute a dashboard action as a step, or point the user to the closest equivalent."""
         match action.words:
             case ("node", "add", *options):
                 self.action_step(" ".join(("add", *options)).removesuffix(" --plan"))
@@ -170,7 +170,7 @@ class LabApp(KvctlApp):
             case words:
                 self.action_step(" ".join(quoted(word) for word in words if word != "--drop"))
 
-    # ------------------------------------------------------------ typed lines
+    # ------------------------------------------------------------ typed commands
 
     def typed_commands(self) -> Sequence[tuple[str, str]]:
         return (*((kind.usage, kind.summary) for kind in STEPS.values()), SAVE)
@@ -178,11 +178,11 @@ class LabApp(KvctlApp):
     def complete_command(self, text: str) -> str:
         before, _, word = text.rpartition(" ")
         choices: Iterable[str] = self.lab.cluster.hosts if before else (*STEPS, "save")
-        found = next((one for one in choices if word and one.startswith(word)), "")
-        return f"{before} {found}".lstrip() if found else ""
+        completion = next((choice for choice in choices if word and choice.startswith(word)), "")
+        return f"{before} {completion}".lstrip() if completion else ""
 
     def run_command(self, text: str) -> None:
-        """A typed step, the name of a page, or `save FILE`."""
+        """Handle a typed step, page name, `save FILE` or `quit`."""
         first, _, rest = text.partition(" ")
         if text in self.PAGES.values():
             self.action_show_page(text)
@@ -191,7 +191,7 @@ class LabApp(KvctlApp):
         elif text in ("quit", "q"):
             self.exit()
         elif text:
-            self.action_step(text.removeprefix("config "))  # the key c types `config set`
+            self.action_step(text.removeprefix("config "))  # The `c` key types `config set`.
 
     def _save(self, place: str) -> None:
         if not place:
@@ -205,14 +205,14 @@ class LabApp(KvctlApp):
         else:
             self.notify_line(f"saved {place}", OK, f"run `kvctl lab {place}` to reopen it")
 
-    # ------------------------------------------------------------ looking
+    # ------------------------------------------------------------ lookups
 
     async def look_up(self) -> None:
-        """Run the lookup of the page shown. Nothing in a run waits, so it needs no thread."""
+        """Run the current page's lookup inline. Lab lookups never block, so no thread is needed."""
         lookup = self.page.lookup(self.view)
         if lookup is None or not self.page.is_attached:
             return
-        answer = lookup(self._lab_lookups)
-        if isinstance(answer, Observation):
-            self.observe(answer)
-        self.page.take(answer)
+        result = lookup(self._lab_lookups)
+        if isinstance(result, Observation):
+            self.observe(result)
+        self.page.take(result)

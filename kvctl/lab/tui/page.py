@@ -1,4 +1,4 @@
-"""The lab's own page: the messages under way, what each node holds, and the steps so far.
+"""The lab page: in-flight messages, each node's records, and the step history.
 
 FROM  TO   KIND    KEY    CONTENT          KEY    n1        n2        n3
 n1    n2   put     cart   apples           cart   apples    -         -
@@ -32,17 +32,17 @@ NEXT_SHOWN = 3
 KEYS_SHOWN = 50
 MESSAGES_SHOWN = 200
 COLUMNS = (Column("LINK", 7), Column("KIND", 9), Column("KEY", 8), Column("CONTENT", 12, most=REST))
-"""Of the messages."""
+"""The columns of the in-flight message table."""
 ABSENT = "-"
 
 
 def _copy_cell(copy: bytes) -> Cell:
-    """What a disk holds; siblings are marked, as they may not fit."""
+    """Return the cell for a record. Siblings are highlighted because the text may be truncated."""
     return Cell(copy_text(copy), WARN * (len(versions_in(copy)) > 1)) if copy else Cell(ABSENT, DIM)
 
 
 class LabPage(Page):
-    """The ninth page."""
+    """Page 9 of the dashboard, available only in the lab."""
 
     NAME = "lab"
     SUMMARY = "in-flight messages and step history"
@@ -74,10 +74,12 @@ class LabPage(Page):
     """
 
     class Takes(Message):
-        """Asks for a step."""
+        """A request for the application to execute a step."""
 
         def __init__(self, line: str, *, is_whole: bool = True) -> None:
-            """`is_whole`: if not, somebody has to type the rest."""
+            """Create the request. If `is_complete` is False, the user is prompted to finish the
+            line.
+            """
             super().__init__()
             self.line = line
             self.is_whole = is_whole
@@ -120,12 +122,12 @@ class LabPage(Page):
         steps.scroll_relative(y=direction * max(1, steps.size.height // 2), animate=False)
 
     def _steps(self) -> list[Text]:
-        """What was done, and what was taken back."""
+        """Return the recent steps with their events, followed by the next steps to redo."""
         lines: list[Text] = []
-        for taken in self._run.taken[-STEPS_SHOWN:]:
-            style = OK if taken is self._run.taken[-1] else DIM
-            lines.append(Text(f"> {taken.line}", "bold"))
-            lines += [Text(f"  {event}", style) for event in taken.events]
+        for step in self._run.taken[-STEPS_SHOWN:]:
+            style = OK if step is self._run.taken[-1] else DIM
+            lines.append(Text(f"> {step.line}", "bold"))
+            lines += [Text(f"  {event}", style) for event in step.events]
         if self._run.undone:
             lines.append(Text("Press the right arrow to run the next step:"))
             lines += [Text(f"> {line}", DIM) for line in self._run.undone[: -NEXT_SHOWN - 1 : -1]]
@@ -135,18 +137,18 @@ class LabPage(Page):
         ]
 
     def _paint_messages(self, scene: Scene) -> None:
-        air = self._run.cluster.air
+        in_flight = self._run.cluster.air
         rows: list[Row] = []
         self._flights = {}
-        for name, flight in air.named():
-            told = flight.told
+        for name, flight in in_flight.named():
+            label = flight.told
             style = WARN if flight.step == len(self._run.taken) else ""
-            way = f"{flight.sender}>{flight.receiver}"
-            cells = (way, told.kind.word, told.key, told.text)
+            link = f"{flight.sender}>{flight.receiver}"
+            cells = (link, label.kind.word, label.key, label.text)
             if not scene.matches(*cells):
                 continue
             if len(rows) == MESSAGES_SHOWN:
-                more = ("...", f"{len(air.flights):,}", "total", "/ to filter")
+                more = ("...", f"{len(in_flight.flights):,}", "total", "/ to filter")
                 rows.append(Row("more", tuple(Cell(cell, DIM) for cell in more)))
                 break
             self._flights[name] = flight
@@ -154,20 +156,20 @@ class LabPage(Page):
         self.table.show(COLUMNS, rows, scene.why_empty("no messages in flight"))
 
     def _paint_copies(self, scene: Scene) -> None:
-        """What each disk holds of the keys that clients spoke of, the last one first."""
+        """Show each node's record for the keys that clients requested, most recent first."""
         cluster = self._run.cluster
         names = cluster.config.names
         rows = []
         for key in list(reversed(cluster.keys_asked))[:KEYS_SHOWN]:
-            copies = [cluster.copy_at(name, key) for name in names]
-            rows.append(Row(text_of(key), (Cell(text_of(key), "bold"), *map(_copy_cell, copies))))
+            records = [cluster.copy_at(name, key) for name in names]
+            rows.append(Row(text_of(key), (Cell(text_of(key), "bold"), *map(_copy_cell, records))))
         columns = (Column("KEY", 8), *(Column(name, 6, most=REST) for name in names))
         self.query_one("#lab-copies", FixedTable).show(columns, rows, "no keys yet")
 
     # ------------------------------------------------------------ steps
 
     def action_on_message(self, verb: str) -> None:
-        """Do this with the message under the cursor."""
+        """Apply a step verb to the message under the cursor."""
         if self.flight is not None:
             self.post_message(self.Takes(self._step(verb)))
         elif self._run.cluster.air.flights:
@@ -176,7 +178,7 @@ class LabPage(Page):
             self.say("no messages in flight", "press p to write a key")
 
     def action_delay(self) -> None:
-        """Ask how much later the message under the cursor arrives."""
+        """Prompt for a delay to apply to the message under the cursor."""
         if self.flight is not None:
             self.post_message(self.Takes(self._step("delay"), is_whole=False))
 
@@ -184,12 +186,12 @@ class LabPage(Page):
         return f"{verb} {self.table.cursor_key}"
 
     def menu(self, scene: Scene) -> Menu | None:
-        """What can be done with the message under the cursor."""
+        """Return the action menu for the message under the cursor."""
         flight = self.flight
         if flight is None:
             return None
-        told = flight.told
-        lines = [f"{flight.sender} {told.sent_to(flight.receiver)}.", told.line]
+        label = flight.told
+        lines = [f"{flight.sender} {label.sent_to(flight.receiver)}.", label.line]
         verbs = {"d": "deliver", "x": "drop", "y": "duplicate"}
         choices = [Choice(key, verb, f"on_message('{verb}')") for key, verb in verbs.items()]
         return Menu(flight.name, lines, [*choices, Choice("l", "delay", "delay")])

@@ -1,8 +1,8 @@
-"""What the lab does while nobody takes a step, so that no key has to wait for it.
+"""Idle-time work that keeps the lab responsive to key presses.
 
-It prepares the next steps back. That makes a dozen clusters, and Python's collector of garbage
-would stop everything for a tenth of a second to go through them, at moments of its own choice. So
-they are hidden from it, until nobody has done anything for a while.
+While the user is idle, the lab replays steps on a dozen spare clusters to make undo fast. Python's
+garbage collector would pause for about 100 ms at unpredictable times to traverse them, so they are
+frozen with `gc.freeze` and collected only after a longer idle period.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ import time
 from kvctl.lab.steps.session import Run
 
 DRAWN_AFTER_S = 0.1
-"""By then the last step is on the screen."""
+"""Enough time for the last step to be drawn."""
 BETWEEN_KEYS_S = 0.5
-"""Who takes steps in a row has pressed the next key by then."""
+"""The longest expected gap between keys when the user takes several steps in a row."""
 COLLECT_AFTER_S = 3.0
 
 
 class IdleWork:
-    """Works on one run, in small pieces."""
+    """A background worker that prepares a run's undo states in small increments."""
 
     def __init__(self, run: Run) -> None:
-        """Prepares one step back at once: that may be the first key."""
+        """Prepare one undo immediately, since undo may be the user's first action."""
         self._run = run
         self._steps = len(run.taken)
         self._stepped_s = time.monotonic()
@@ -34,14 +34,17 @@ class IdleWork:
             pass
 
     def on_step(self) -> None:
-        """A step was taken, or taken back. A key that takes the next one back would have to wait
-        for the same work anyway; no other key should."""
+        """Restart the idle timer after a step or an undo.
+
+        Work resumes sooner after an undo, because another undo would have to wait for that work
+        anyway. No other key should be delayed by it.
+        """
         self._stepped_s = time.monotonic()
         before, self._steps = self._steps, len(self._run.taken)
         self._pause_s = BETWEEN_KEYS_S if self._steps > before else DRAWN_AFTER_S
 
     async def run(self) -> None:
-        """Work until cancelled."""
+        """Prepare undo states and collect garbage whenever the user is idle, until canceled."""
         while True:
             idle_s = time.monotonic() - self._stepped_s
             has_prepared = idle_s > self._pause_s and self._run.prepare()

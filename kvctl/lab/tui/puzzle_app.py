@@ -1,4 +1,4 @@
-"""The lab with a goal: a pane says what is to be done, and what is still missing."""
+"""The lab application for puzzles, with a pane that shows the task and the goal's status."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TYPED = (
 
 
 class PuzzleApp(LabApp):
-    """Somebody works on a puzzle."""
+    """A lab application that evaluates a puzzle's goal after every step."""
 
     def __init__(self, attempt: Attempt, progress: Progress, *, paints_per_s: int = 3) -> None:
         self.attempt, self._progress = attempt, progress
@@ -40,14 +40,14 @@ class PuzzleApp(LabApp):
         self._judge()
 
     def _judge(self) -> None:
-        """Say how far the goal is."""
-        puzzle, found = self.attempt.puzzle, self.attempt.finding
-        self._pane.hint = "solved" if found.holds else "type :hint for a hint"
-        if found.holds:
+        """Evaluate the goal, update the pane, and save the solution if the goal is reached."""
+        puzzle, result = self.attempt.puzzle, self.attempt.finding
+        self._pane.hint = "solved" if result.holds else "type :hint for a hint"
+        if result.holds:
             self._progress.solve(puzzle.name, self.lab.lines)
             phenomenon, cause = puzzle.lesson
             self._pane.lines = (
-                Text(f"Solved: {found.why}.", OK),
+                Text(f"Solved: {result.why}.", OK),
                 Text(phenomenon, "bold"),
                 Text(cause),
                 Text("Press q to quit, then run `kvctl lab puzzles` to choose another puzzle."),
@@ -58,14 +58,14 @@ class PuzzleApp(LabApp):
             Text(puzzle.task),
             Text(f"Goal: {puzzle.goal.text}.{rules}"),
             *(Text(hint) for hint in self._hints or [TYPED]),
-            Text(f"Not solved yet: {found.why}."),
+            Text(f"Not solved yet: {result.why}."),
         )
 
     def typed_commands(self) -> Sequence[tuple[str, str]]:
         return (*super().typed_commands(), HINT)
 
     def run_command(self, text: str) -> None:
-        """`hint`, and whatever can be typed in the lab."""
+        """Handle `hint`, and pass any other command to the lab."""
         if text == HINT[0]:
             self._hints.append(self._progress.next_hint(self.attempt.puzzle))
             self._judge()

@@ -1,7 +1,7 @@
-"""A run as the view that the dashboard's pages show.
+"""Conversion of a lab run to the `ClusterView` that dashboard pages display.
 
-The nodes say of themselves what running ones do. To ask them takes no turn, so a run is the same
-whether it is watched or not.
+Simulated nodes report the same status as real ones. Querying them does not run a turn, so
+displaying a run never changes its outcome.
 """
 
 from __future__ import annotations
@@ -45,36 +45,38 @@ NAME = "lab"
 
 
 def view_of(run: Run) -> ClusterView:
-    """The cluster as it is now."""
+    """Return the current state of a run as a dashboard view."""
     cluster = run.cluster
     view = reduce(ClusterView(), _cluster_seen(cluster))
-    for seen in _nodes_seen(cluster):
-        view = reduce(view, seen)
-    told = [event for event in cluster.node_events if event.kind not in KEY_EVENTS]
+    for observation in _nodes_seen(cluster):
+        view = reduce(view, observation)
+    events = [event for event in cluster.node_events if event.kind not in KEY_EVENTS]
     requests, replies = cluster.log.requests[-OPERATIONS_MAX:], cluster.log.replies
-    answered = [one for one in requests if one.request.id in replies]
-    operations = [_operation_seen(cluster, one, replies[one.request.id]) for one in answered]
+    completed = [logged for logged in requests if logged.request.id in replies]
+    operations = [
+        _operation_seen(cluster, logged, replies[logged.request.id]) for logged in completed
+    ]
     loads = _loads_of(cluster)
     nodes = {name: replace(node, load=loads[name]) for name, node in view.nodes.items()}
     return replace(
-        view, events=tuple(told[-EVENTS_MAX:]), operations=tuple(operations), nodes=nodes
+        view, events=tuple(events[-EVENTS_MAX:]), operations=tuple(operations), nodes=nodes
     )
 
 
 def _loads_of(cluster: SteppedCluster) -> dict[str, tuple[LoadSample, ...]]:
-    """Node → what clients asked of it in each of the last seconds."""
+    """Return each node's recent client load, with one sample per second."""
     seconds = range(len(cluster.disturbed))[-LOAD_MAX:]
     took_ms: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
     failed: Counter[tuple[str, int]] = Counter()
-    for asked in reversed(cluster.log.requests):
-        second = (asked.at_ms - WALL_START_MS) // 1000
+    for logged in reversed(cluster.log.requests):
+        second = (logged.at_ms - WALL_START_MS) // 1000
         if second < seconds.start:
             break
-        answer = cluster.log.replies.get(asked.request.id)
-        if answer is not None:
-            took_ms[asked.node, second].append(answer.at_ms - asked.at_ms)
-            if isinstance(answer.reply, Failed):
-                failed[asked.node, second] += 1
+        logged_reply = cluster.log.replies.get(logged.request.id)
+        if logged_reply is not None:
+            took_ms[logged.node, second].append(logged_reply.at_ms - logged.at_ms)
+            if isinstance(logged_reply.reply, Failed):
+                failed[logged.node, second] += 1
 
     def sample(name: str, second: int) -> LoadSample:
         return LoadSample(
@@ -85,13 +87,15 @@ def _loads_of(cluster: SteppedCluster) -> dict[str, tuple[LoadSample, ...]]:
             is_disturbed=cluster.disturbed[second],
         )
 
-    return {name: tuple(sample(name, one) for one in seconds) for name in cluster.config.names}
+    return {
+        name: tuple(sample(name, second) for second in seconds) for name in cluster.config.names
+    }
 
 
 def _operation_seen(
     cluster: SteppedCluster, asked: LoggedRequest, answer: LoggedReply
 ) -> OperationSeen:
-    """A request as its client saw it."""
+    """Describe a completed request from the client's point of view."""
     request, reply = asked.request, answer.reply
     assert isinstance(reply, PutDone | GetDone | Failed)
     op = "get"
@@ -113,8 +117,8 @@ def _operation_seen(
 def _cluster_seen(cluster: SteppedCluster) -> ClusterSeen:
     config = cluster.quorum
     nodes = tuple(
-        DeclaredNode(one.name, endpoint="", zone=one.zone, capacity=one.capacity, dc=one.dc)
-        for one in cluster.config.nodes
+        DeclaredNode(spec.name, endpoint="", zone=spec.zone, capacity=spec.capacity, dc=spec.dc)
+        for spec in cluster.config.nodes
     )
     quorum = (config.n, config.r, config.w, config.mode)
     document = cluster.ring.to_document()
@@ -129,16 +133,16 @@ def _nodes_seen(cluster: SteppedCluster) -> Iterator[Observation]:
         host = cluster.hosts[name]
         if name in hints:
             snapshot = cluster.node(name).snapshot(cluster.now_of(host))
-            answers = (hints[name].queues, repair[name].pairs, faults[name].faults)
-            moving = changes[name] if changes[name].pending else None
-            yield NodeAnswered(at_ms, name, 0.0, snapshot, *answers, changes=moving)
+            responses = (hints[name].queues, repair[name].pairs, faults[name].faults)
+            pending_changes = changes[name] if changes[name].pending else None
+            yield NodeAnswered(at_ms, name, 0.0, snapshot, *responses, changes=pending_changes)
         else:
-            word = ProcessWord.DEAD if host.node is None else ProcessWord.PAUSED
-            yield NodeSilent(at_ms, name, word)
+            process_state = ProcessWord.DEAD if host.node is None else ProcessWord.PAUSED
+            yield NodeSilent(at_ms, name, process_state)
 
 
 class LabFeed:
-    """Shows a run whenever somebody has changed it."""
+    """A dashboard feed that publishes a run's state on demand."""
 
     kind = FeedKind.LIVE
 
@@ -147,12 +151,12 @@ class LabFeed:
         self._sink: Sink | None = None
 
     async def run(self, sink: Sink) -> None:
-        """Show it until cancelled."""
+        """Publish the initial view, then wait until canceled."""
         self._sink = sink
         self.renew()
         await asyncio.Event().wait()
 
     def renew(self) -> None:
-        """Show what is true now."""
+        """Publish the run's current state."""
         if self._sink is not None:
             self._sink.replace(view_of(self.shown))
