@@ -1,8 +1,8 @@
-"""A client with many requests on virtual time: as much of `kvctl.client` as a workload needs.
+"""A pipelined client on simulated time, with the subset of `kvctl.client` that workloads need.
 
-A real client sends the next request as soon as there is room. Nothing takes time here, so that
-would be tens of thousands in a second, and each costs real work. So one begins every few
-milliseconds.
+A real client sends a request as soon as its window has room. Processing takes no simulated time, so
+doing that here would issue tens of thousands of requests per simulated second, each costing real
+CPU time. Requests are therefore paced at `PACE_S`.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from kvctl_node.errors import IndeterminateError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, Failed, PutKind
 
 PACE_S = 0.01
-"""After this time the next request begins."""
+"""The simulated interval between sends."""
 TIMEOUT_S = 5.0
 SENT_TOGETHER = 256
 OnDone = Callable[[Any], None]
 
 
 class VirtualClient:
-    """Asks the members of a virtual cluster in turn."""
+    """A client that distributes requests round-robin over a simulated cluster's members."""
 
     def __init__(self, cluster: VirtualCluster) -> None:
         self.cluster = cluster
@@ -34,35 +34,38 @@ class VirtualClient:
         self._asked = 0
 
     def door(self) -> str:
-        """The node for the next request: any member that runs."""
+        """Return the next running member in round-robin order."""
         running = self.cluster.running()
         members = [name for name in self.cluster.ring.members if name in running]
         self._asked += 1
         return members[self._asked % len(members)]
 
     def describe(self) -> ClusterMap:
-        """Who the members are, and what is asked of them."""
+        """Return the cluster's topology and quorum settings."""
         return self.cluster.describe(self.door())
 
     def batch(self, in_flight: int | None = None, *, on_done: OnDone | None = None) -> VirtualBatch:
-        """Keeps up to so many requests going. Without a number, many are sent together."""
+        """Return a batch that keeps at most `in_flight` requests outstanding.
+
+        If `in_flight` is None, the batch sends requests in bulk instead of one at a time.
+        """
         return VirtualBatch(self, in_flight, on_done)
 
     def keys(self, prefix: str) -> Iterator[bytes]:
-        """All keys that begin so, page by page. Raises what a node refuses with."""
-        place = (0, b"")
-        while place[0] >= 0:
-            page = self.cluster.page(self.door(), place, prefix=prefix)
+        """Yield every key with the given prefix. Raise `StoreError` if a node rejects the scan."""
+        cursor = (0, b"")
+        while cursor[0] >= 0:
+            page = self.cluster.page(self.door(), cursor, prefix=prefix)
             yield from (key for key, _ in page.entries)
-            place = page.next_partition, page.next_key
+            cursor = page.next_partition, page.next_key
 
     def wait(self, pending: Pending) -> None:
-        """Only requests that are done are looked at."""
+        """Raise `AssertionError`, because callers may inspect only completed requests."""
         raise AssertionError(f"request {pending.request.id} is still in flight")
 
 
 class VirtualBatch:
-    """Requests of one client; a context manager that ends when all are answered."""
+    """A batch of pipelined requests. Exiting the context waits for all of them to complete."""
 
     def __init__(
         self, client: VirtualClient, in_flight: int | None, on_done: OnDone | None
@@ -86,7 +89,7 @@ class VirtualBatch:
     def put(
         self, key: bytes, value: bytes | None, *, blind: bool = False, on_done: OnDone | None = None
     ) -> None:
-        """Write; None deletes."""
+        """Write a value, or delete the key if `value` is None."""
         kind = PutKind.BLIND if blind else PutKind.OVERWRITE
         request = self._cluster.put_request("", None, kind=kind, timeout_s=TIMEOUT_S)
         self._submit(PendingPut, replace(request, key=key, value=value), on_done)
@@ -98,16 +101,13 @@ class VirtualBatch:
         blind: bool = False,
         on_done: OnDone | None = None,
     ) -> None:
-        """Write each of them."""
         for key, value in pairs:
             self.put(key, value, blind=blind, on_done=on_done)
 
     def get(self, key: bytes, *, on_done: OnDone | None = None) -> None:
-        """Read."""
         self._submit(PendingGet, replace(self._cluster.get_request(""), key=key), on_done)
 
     def get_all(self, keys: Iterable[bytes], *, on_done: OnDone | None = None) -> None:
-        """Read each of them."""
         for key in keys:
             self.get(key, on_done=on_done)
 
@@ -132,14 +132,15 @@ class VirtualBatch:
             self._go_on()
 
     def _go_on(self) -> None:
-        """Let a little time pass, and take in each answer in the moment in which it comes."""
+        """Advance the clock by `PACE_S`, processing each reply at the instant it arrives."""
         self._cluster.run_until(self._takes_in, PACE_S)
 
     def _takes_in(self) -> bool:
+        """Complete the requests that have a reply or have timed out. Always return False."""
         now_s, replies = self._cluster.time_s, self._cluster.replies
-        for number, pending in list(self._waiting.items()):
-            if number in replies:
-                reply = replies[number]
+        for request_id, pending in list(self._waiting.items()):
+            if request_id in replies:
+                reply = replies[request_id]
                 if isinstance(reply, Failed):
                     pending.error = error_of_refusal(pending, reply)
                 else:
@@ -148,7 +149,7 @@ class VirtualBatch:
                 pending.error = IndeterminateError("request timed out")
             else:
                 continue
-            del self._waiting[number]
+            del self._waiting[request_id]
             pending.done, pending.finished_at = True, now_s
             if pending.on_done is not None:
                 pending.on_done(pending)

@@ -1,7 +1,7 @@
-"""Virtual time: a queue of things to happen, and a clock that jumps from one to the next.
+"""Simulated time: a queue of scheduled actions and a clock that jumps from one to the next.
 
-Nothing waits: a minute of a cluster's life takes as long as the work in it. Things due at the same
-instant happen in the order in which they were planned, so a run is a function of its seed.
+Nothing sleeps, so a simulated minute takes only as long as the work in it. Actions due at the same
+instant run in the order they were scheduled, which makes a run a function of its seed.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from itertools import count
 
 
 class VirtualTime:
-    """The time of a run, in seconds since its start."""
+    """A discrete-event scheduler. Times are in seconds since the start of the run."""
 
     def __init__(self) -> None:
         self.time_s = 0.0
@@ -20,15 +20,15 @@ class VirtualTime:
         self._order = count()
 
     def at(self, at_s: float, action: Callable[[], None]) -> None:
-        """Let `action` happen at that time."""
+        """Schedule `action` for the time `at_s`."""
         heapq.heappush(self._queue, (at_s, next(self._order), action))
 
     def after(self, delay_s: float, action: Callable[[], None]) -> None:
-        """Let `action` happen in `delay_s` seconds."""
+        """Schedule `action` to run in `delay_s` seconds."""
         self.at(self.time_s + delay_s, action)
 
     def run_until(self, condition: Callable[[], bool], seconds: float) -> bool:
-        """Run until the condition holds; False when `seconds` of virtual time went by first."""
+        """Run actions until `condition` holds. Return False if `seconds` elapse first."""
         end_s = self.time_s + seconds
         while not condition():
             if not self._queue or self._queue[0][0] > end_s:

@@ -1,12 +1,12 @@
-"""A whole cluster of real `Node` objects in one process, on a virtual clock and network.
+"""A cluster of real `Node` objects in one process, on a simulated clock and network.
 
-Messages pass through the real codec and arrive after a delay drawn from the seed. Every delivery is
-a turn: handle, commit, send, in the order the runtime keeps. A link can be cut in one direction, a
-node can be killed (losing what it had not committed) and restarted on the same storage, or paused.
-The same seed gives the same run.
+Messages pass through the real codec and arrive after a delay drawn from the seed. Every delivery
+runs a turn in the same order as the real runtime: handle, commit, send. A link can be cut in one
+direction, and a node can be paused, or killed (losing uncommitted data) and restarted on the same
+storage. The same seed produces the same run.
 
-It is a quiet world, in which one thing is broken at a time. The simulation breaks everything at
-once on the same machines.
+This cluster injects no faults of its own, so a caller can test one failure at a time. The
+randomized simulation in `tests/simulation` uses the same hosts to combine many failures.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ Reply = TypeVar("Reply")
 
 
 def done(reply: ClientReply, kind: type[Reply]) -> Reply:
-    """An answer of this kind. Raises what the node refuses with."""
+    """Return `reply` narrowed to `kind`, or raise the matching `StoreError` if it is a failure."""
     if isinstance(reply, Failed):
         raise ERROR_BY_FAILURE[reply.kind](reply.message, reply.hint)
     assert isinstance(reply, kind)
@@ -63,7 +63,7 @@ def done(reply: ClientReply, kind: type[Reply]) -> Reply:
 
 
 class VirtualCluster(VirtualHosts):
-    """Nodes n1..nN under virtual time. Times are seconds since the start of the run."""
+    """A simulated cluster of nodes n1..nN. Times are in seconds since the start of the run."""
 
     def __init__(
         self,
@@ -84,9 +84,11 @@ class VirtualCluster(VirtualHosts):
         traces_one_in: int = 0,
         config: ClusterConfig | None = None,
     ) -> None:
-        """`dc`: the data center of each node in turn, a letter each, as in `aaabbb`; N, R and W
-        then follow from `replicas`. `config`: a whole configuration, in the place of all else but
-        `seed` and `latency_s`."""
+        """Create the cluster and start its nodes.
+
+        `dc` assigns data centers with one letter per node, as in `aaabbb`; N, R and W are then
+        derived from `replicas`. `config` overrides every argument except `seed` and `latency_s`.
+        """
         if dc:
             replicas = replicas or usual_replicas(dc)
             nodes, n = len(dc), sum(replicas.values())
@@ -120,27 +122,27 @@ class VirtualCluster(VirtualHosts):
 
     @property
     def now(self) -> Instant:
-        """The virtual instant, by a clock that is right: that of clients."""
+        """The current instant without clock skew, as clients see it."""
         return Instant(self.time_s, self.wall_ms)
 
     def run_for(self, seconds: float) -> None:
-        """Let virtual time pass."""
+        """Advance the simulation by `seconds`."""
         self.time.run_until(lambda: False, seconds)
 
     def run_until(self, condition: Callable[[], bool], seconds: float = 30.0) -> bool:
-        """Run until the condition holds; False when `seconds` of virtual time went by first."""
+        """Run until `condition` holds. Return False if `seconds` of simulated time elapse first."""
         return self.time.run_until(condition, seconds)
 
     # ------------------------------------------------------------ links
 
     @property
     def cut(self) -> set[tuple[str, str]]:
-        """Directed links on which every message is lost; the connection itself stays up."""
+        """The directed links that drop every message. Their connections stay open."""
         return self.network.cut
 
     @property
     def latency_s(self) -> tuple[float, float]:
-        """Bounds of the delay of a frame."""
+        """The minimum and maximum latency of a frame."""
         return self.network.latency_s
 
     @latency_s.setter
@@ -149,7 +151,7 @@ class VirtualCluster(VirtualHosts):
 
     @property
     def tap(self) -> Callable[[str, str, PeerMessage], bool] | None:
-        """Sees every message (sender, receiver, message); False loses it."""
+        """A filter called with (sender, receiver, message). Returning False drops the message."""
         return self.network.tap
 
     @tap.setter
@@ -157,7 +159,7 @@ class VirtualCluster(VirtualHosts):
         self.network.tap = tap
 
     def isolate(self, group: Iterable[str]) -> None:
-        """Cut all links between the group and the rest, both ways."""
+        """Cut all links between `group` and the other nodes, in both directions."""
         inside = set(group)
         for left in self.hosts:
             for right in self.hosts:
@@ -165,7 +167,7 @@ class VirtualCluster(VirtualHosts):
                     self.network.cut.add((left, right))
 
     def heal(self) -> None:
-        """Lift all cuts."""
+        """Restore all cut links."""
         self.network.cut.clear()
 
     # ------------------------------------------------------------ clients
@@ -175,7 +177,7 @@ class VirtualCluster(VirtualHosts):
         self.replies[reply.id] = reply
 
     def answer(self, request_id: int, seconds: float = 10.0) -> ClientReply:
-        """Wait for the answer to a request."""
+        """Run the simulation until the reply to a request arrives, and return the reply."""
         assert self.run_until(lambda: request_id in self.replies, seconds), "no answer"
         return self.replies[request_id]
 
@@ -193,16 +195,16 @@ class VirtualCluster(VirtualHosts):
         may_forward: bool = True,
         timeout_s: float = 5.0,
     ) -> ClientPut:
-        """A put of this very moment."""
-        number = next(self._ids)
+        """Build a put request whose deadline is relative to the current time."""
+        request_id = next(self._ids)
         return ClientPut(
-            id=number,
+            id=request_id,
             key=key.encode(),
             value=None if value is None else value.encode(),
             kind=kind,
             deadline_ms=self.now.wall_ms + int(timeout_s * 1000),
             client=client,
-            sequence=number if sequence is None else sequence,
+            sequence=request_id if sequence is None else sequence,
             started_ms=self.now.wall_ms,
             attempt=attempt,
             may_forward=may_forward,
@@ -213,7 +215,7 @@ class VirtualCluster(VirtualHosts):
     def get_request(
         self, key: str, *, r: int = 0, repair: int = 0, lists: bool = False
     ) -> ClientGet:
-        """A get of this very moment."""
+        """Build a get request whose deadline is relative to the current time."""
         return ClientGet(
             next(self._ids), key.encode(), self._deadline_ms(), r=r, repair=repair, lists=lists
         )
@@ -222,59 +224,59 @@ class VirtualCluster(VirtualHosts):
         return self.now.wall_ms + 5000
 
     def put(self, via: str, key: str, value: str | None, **options: object) -> ClientReply:
-        """Put and wait for the answer."""
+        """Send a put through node `via` and wait for the reply."""
         request = self.put_request(key, value, **options)  # type: ignore[arg-type]
         self.send(via, request)
         return self.answer(request.id)
 
     def get(self, via: str, key: str, **options: int) -> ClientReply:
-        """Get and wait for the answer."""
+        """Send a get through node `via` and wait for the reply."""
         request = self.get_request(key, **options)  # type: ignore[arg-type]
         self.send(via, request)
         return self.answer(request.id)
 
     def scan(
-        self, via: str, place: Place = (0, b""), *, limit: int = 64, prefix: str = "", **more: int
+        self, via: str, place: Place = (0, b""), *, limit: int = 64, prefix: str = "", **fields: int
     ) -> ClientReply:
-        """One page, from a place on. `more`: fields of a `ClientScan`."""
-        number = next(self._ids)
-        begin = (number, *place, prefix.encode(), limit, self._deadline_ms())
-        self.send(via, ClientScan(*begin, **more))  # type: ignore[arg-type]
-        return self.answer(number)
+        """Request one page of a scan, starting at `cursor`. `fields` are passed to `ClientScan`."""
+        request_id = next(self._ids)
+        args = (request_id, *place, prefix.encode(), limit, self._deadline_ms())
+        self.send(via, ClientScan(*args, **fields))  # type: ignore[arg-type]
+        return self.answer(request_id)
 
     def page(self, via: str, place: Place, *, prefix: str = "") -> ScanDone:
-        """One page of keys, from a place on. Raises what the node refuses with."""
+        """Return one page of keys, starting at `cursor`. Raise `StoreError` if the scan fails."""
         return done(self.scan(via, place, prefix=prefix, keys_only=True), ScanDone)
 
     def describe(self, via: str) -> ClusterMap:
-        """Who the members are and who owns what, as one node knows it."""
-        number = next(self._ids)
-        self.send(via, ClientDescribe(number))
-        return map_from_description(done(self.answer(number), Description))
+        """Return the topology as node `via` sees it."""
+        request_id = next(self._ids)
+        self.send(via, ClientDescribe(request_id))
+        return map_from_description(done(self.answer(request_id), Description))
 
     def command(self, via: str, command: AdminCommand[Any, Answer], **arguments: object) -> Answer:
-        """Send an operator's command and wait for the answer. Raises what the node refuses with."""
+        """Run an admin command and return its response. Raise `StoreError` if it is rejected."""
         fields = msgspec.to_builtins(arguments, builtin_types=(bytes,))
-        number = next(self._ids)
-        self.send(via, ClientAdmin(number, command.name, fields))
-        return command.read_answer(done(self.answer(number), AdminDone).result)
+        request_id = next(self._ids)
+        self.send(via, ClientAdmin(request_id, command.name, fields))
+        return command.read_answer(done(self.answer(request_id), AdminDone).result)
 
-    def change_members(self, via: str, **wanted: object) -> PlanAnswer:
-        """Plan a change of the members, and begin it, as `kvctl node` does."""
-        plan = self.command(via, CHANGE, **wanted)
-        return self.command(via, CHANGE, **wanted, commit=plan.version)
+    def change_members(self, via: str, **change: object) -> PlanAnswer:
+        """Plan and start a membership change, as `kvctl node` does."""
+        plan = self.command(via, CHANGE, **change)
+        return self.command(via, CHANGE, **change, commit=plan.version)
 
     def set_quorum(self, r: int, w: int, mode: str) -> None:
-        """Change R, W and the mode of all running nodes."""
+        """Set R, W and the quorum mode on all running nodes."""
         for name in self.running():
             self.send(name, ClientSetQuorum(next(self._ids), r, w, mode))
 
     def copies(self, key: str) -> dict[str, bytes | None]:
-        """What every primary's disk holds of a key, running or not."""
+        """Return the encoded record for a key on each primary replica, whether running or not."""
         encoded = key.encode()
         partition = self.ring.partition_of(encoded)
-        found: dict[str, bytes | None] = {}
+        records: dict[str, bytes | None] = {}
         for name in self.ring.owners_of(partition):
             record = self.hosts[name].storage.get(partition, encoded)
-            found[name] = None if record is None else record.content
-        return found
+            records[name] = None if record is None else record.content
+        return records

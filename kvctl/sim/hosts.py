@@ -1,11 +1,11 @@
-"""Virtual machines that run real `Node` objects: disk, process, clocks, and the turn.
+"""Simulated hosts that run real `Node` objects, each with a disk, a process and clocks.
 
-A turn is what the runtime's loop does: handle everything that waits, commit, and only then send. A
-machine can be made to die between any two of these steps, to stop handling anything for a while
-(SIGSTOP), or to be slow, so that a turn takes time and the next finds a queue. Its disk outlives
-its process; it may be full, fail, flip bits, be wiped, or be put back to an older state.
+A turn mirrors one iteration of the runtime's event loop: handle all pending input, commit, and only
+then send. A host can crash between any two of these phases, pause (SIGSTOP), or run slowly, so that
+input queues up between turns. Its disk outlives its process, and can fill up, fail, corrupt
+records, be wiped, or be restored to an older state.
 
-Every machine's clocks may run off from the others' by a constant within the stated bound.
+Each host's clocks can be skewed by a constant offset within the configured bound.
 """
 
 from __future__ import annotations
@@ -37,37 +37,40 @@ from kvctl_node.topology.initial import founding_uuid
 WALL_START_MS = 1_700_000_000_000
 CLIENT = b"client"
 LOOKS_EVERY = 16
-"""A look takes half as long as a turn, and what is broken in a node stays so."""
+"""Turns between invariant checks.
+
+A check costs about half a turn, and a broken invariant stays broken, so sampling is enough.
+"""
 
 
 class DeathStep(Enum):
-    """Where in its next turn that stores something a process dies."""
+    """The point at which a process crashes during its next turn that writes a record."""
 
     BEFORE_COMMIT = "before its commit"
-    """All was handled, nothing is stored: also what a torn write of the log amounts to."""
+    """Input was handled but nothing is stored. A torn commit log write has the same effect."""
     COMMIT_FAILS = "in its commit"
-    """The disk refused the commit; the process ends itself and sends nothing."""
+    """The disk rejects the commit, so the process exits without sending anything."""
     BEFORE_SEND = "before sending"
-    """All is stored, nobody is told."""
+    """The commit is durable, but no messages are sent."""
     AMID_SENDING = "amid sending"
-    """All is stored, some are told."""
+    """The commit is durable, and only some messages are sent."""
 
 
 @dataclass
 class Host:
-    """A machine. Everything but `node` and what waits in `inbox` outlives the process."""
+    """A simulated host. Everything except `node` and `inbox` outlives the process."""
 
     name: str
     storage: MemoryStorageEngine
     node: Node | None = None
     paused: bool = False
     inbox: list[Arrivals] = field(default_factory=list)
-    """What arrived and was not handled yet."""
+    """Input that has arrived but has not been handled."""
     turn_s: float = 0.0
-    """How long a turn takes; meanwhile what arrives has to wait."""
+    """The duration of a turn. Input that arrives during a turn waits for the next one."""
     busy_until_s: float = 0.0
     wanted: bool = False
-    """Something fell due while it was busy."""
+    """True if input arrived or a timer expired while the host was busy."""
     dies_at: DeathStep | None = None
     wall_ahead_ms: int = 0
     monotonic_ahead_s: float = 0.0
@@ -75,21 +78,21 @@ class Host:
     boots: int = 0
     lives: int = 0
     ended_s: float = 0.0
-    """When its last process ended."""
+    """The time at which the host's last process exited."""
     known_generation: int = 0
-    """What kvctl's registry remembers of this name, from the last time it looked."""
+    """The node's generation as last recorded in kvctl's registry."""
     known_actor_epoch: int = 0
     retired: bool = False
-    """It left the cluster, and is never started again."""
+    """True if the node has left the cluster and must not be restarted."""
     disk_is_copy: bool = False
-    """The disk was put back to an older state since the last start."""
+    """True if the disk was restored to an older state after the last start."""
 
 
 class VirtualHosts:
-    """All machines of a cluster, and the turns of their nodes."""
+    """The hosts of a simulated cluster, and the scheduler for their nodes' turns."""
 
     checks_invariants = True
-    """Whether one of `LOOKS_EVERY` turns ends with a look at what must hold in the node."""
+    """Whether to check a node's invariants every `INVARIANT_CHECK_TURNS` turns."""
 
     def __init__(
         self,
@@ -102,62 +105,62 @@ class VirtualHosts:
         self.config = config
         self.rng = rng
         self.link_notice_s = link_notice_s
-        """How long until the others notice that a connection was opened or closed."""
+        """The delay before peers notice that a connection has opened or closed."""
         self.time = VirtualTime()
         self.network = VirtualNetwork(self.time, rng, self.arrive, latency_s=latency_s)
         self.events: list[tuple[str, str, dict[str, object]]] = []
         self.hosts = {spec.name: Host(spec.name, MemoryStorageEngine()) for spec in config.nodes}
         self._wakeups: dict[str, float] = {}
 
-    # ------------------------------------------------------------ what a run may listen to
+    # ------------------------------------------------------------ hooks for subclasses
 
     def on_reply(self, name: str, reply: ClientReply) -> None:
-        """A node sent an answer to a client."""
+        """Handle a reply that a node sent to a client."""
 
     def on_event(self, name: str, event: Event) -> None:
-        """A node told of something."""
+        """Record an event that a node emitted."""
         self.events.append((name, event.kind, event.fields))
 
     def on_new_host(self, host: Host) -> None:
-        """A machine was added."""
+        """Handle the addition of a host."""
 
     def on_death(self, name: str, why: str) -> None:
-        """A process ended."""
+        """Handle the exit of a node's process."""
 
     # ------------------------------------------------------------ clocks
 
     @property
     def wall_ms(self) -> int:
-        """The time of the run, on a wall clock that is right."""
+        """The current wall-clock time, without skew."""
         return WALL_START_MS + int(self.time.time_s * 1000)
 
     def now_of(self, host: Host) -> Instant:
-        """The time as this machine has it."""
+        """Return the current time on a host's clocks, including their skew."""
         return Instant(self.time.time_s + host.monotonic_ahead_s, self.wall_ms + host.wall_ahead_ms)
 
-    # ------------------------------------------------------------ life and death
+    # ------------------------------------------------------------ process lifecycle
 
     def node(self, name: str) -> Node:
-        """The running node of that name."""
+        """Return the named node, which must be running."""
         node = self.hosts[name].node
         assert node is not None, f"{name} is not running"
         return node
 
     @property
     def ring(self) -> PartitionMap:
-        """The ring in force, as the first running node knows it."""
+        """The active ring, as the first running node sees it."""
         return self.node(self.running()[0]).parts.ring.map
 
     def reaches(self, name: str, peer: str) -> bool:
-        """Whether a node believes that it can reach another."""
+        """Return True if node `name` considers `peer` reachable."""
         return self.node(name).parts.membership.liveness.can_reach(peer)
 
     def running(self) -> list[str]:
-        """The names of all nodes that have a process, paused ones included."""
+        """Return the names of the nodes that have a process, including paused ones."""
         return [name for name, host in self.hosts.items() if host.node is not None]
 
     def start(self, name: str) -> None:
-        """Start a process on the host's disk and connect it with everybody."""
+        """Start a node on its host's disk and connect it to every running node."""
         host = self.hosts[name]
         assert host.node is None and not host.retired, f"{name} is running, or gone"
         host.lives += 1
@@ -188,19 +191,19 @@ class VirtualHosts:
                 self.notice_link(other, name, True)
 
     def add_machine(self, name: str, dc: str = "") -> NewMember:
-        """Start a process on a new machine, as a node that is to join; its entry for the map."""
+        """Start a joining node on a new host, and return its entry for the topology."""
         nodes = tuple(spec for spec in self.config.nodes if spec.name != name)
         self.config = msgspec.structs.replace(
             self.config, nodes=(*nodes, NodeSpec(name, dc=dc)), members_changed=True
         )
         self.hosts[name] = Host(name, MemoryStorageEngine())
-        self._wakeups.pop(name, None)  # that of a node which had this name before
+        self._wakeups.pop(name, None)  # A removed node may have had the same name.
         self.on_new_host(self.hosts[name])
         self.start(name)
         return NewMember(name=name, uuid=self.node(name).identity.storage_uuid, center=dc)
 
     def kill(self, name: str, why: str = "killed") -> None:
-        """kill -9: what was not committed is gone, and every connection closes at once."""
+        """Simulate SIGKILL: discard uncommitted data and close every connection."""
         host = self.hosts[name]
         assert host.node is not None, f"{name} is not running"
         host.node.outbox.clear()
@@ -216,41 +219,41 @@ class VirtualHosts:
             self.notice_link(other, name, False)
 
     def pause(self, name: str) -> None:
-        """SIGSTOP: nothing is handled, connections stay open, messages queue up."""
+        """Simulate SIGSTOP: connections stay open, but input queues up unhandled."""
         self.hosts[name].paused = True
 
     def resume(self, name: str) -> None:
-        """SIGCONT: one turn handles all that queued up."""
+        """Simulate SIGCONT: handle all queued input in one turn."""
         host = self.hosts[name]
         host.paused = False
         self._take_turn(host)
 
     def wipe(self, name: str) -> None:
-        """Replace the disk of a machine whose process is down by an empty one."""
+        """Erase the disk of a stopped node."""
         assert self.hosts[name].node is None
         self.hosts[name].storage.restore(DiskImage())
         self.hosts[name].disk_is_copy = False
 
     def restore(self, name: str, image: DiskImage) -> None:
-        """Put the disk of a machine whose process is down back to an older state."""
+        """Restore the disk of a stopped node from an image."""
         assert self.hosts[name].node is None
         self.hosts[name].storage.restore(image)
         self.hosts[name].disk_is_copy = True
 
     def copy_disk(self, name: str) -> DiskImage:
-        """What the disk of a machine has committed, to be put back later."""
+        """Return an image of a node's committed data, for use with `restore`."""
         return self.hosts[name].storage.image()
 
     def damage(self, name: str, key: bytes) -> None:
-        """Make the copy of a key on a disk unreadable, until it is written again."""
+        """Make a key's record on one disk unreadable until it is rewritten."""
         self.hosts[name].storage.corrupt(partition_of(key, self.config.partitions), key)
 
     def notice_link(self, name: str, peer: str, connected: bool) -> None:
         host = self.hosts[name]
-        life = host.lives
+        start_count = host.lives
 
         def notice() -> None:
-            if host.lives == life:
+            if host.lives == start_count:
                 self._enqueue(name, Arrivals(links=[(peer, connected)]))
 
         if self.link_notice_s:
@@ -264,7 +267,7 @@ class VirtualHosts:
         self._enqueue(receiver, Arrivals(frames=[frame]))
 
     def send(self, via: str, *requests: ClientRequest) -> None:
-        """Hand a client's frame to a node, now; a node without process loses it."""
+        """Deliver client requests in one frame, immediately. They are lost if the node is down."""
         arrived = decode_requests(encode_frame(list(requests)))
         self._enqueue(via, Arrivals(requests=[(CLIENT, arrived)]))
 
@@ -275,7 +278,7 @@ class VirtualHosts:
             self._take_turn(host)
 
     def _take_turn(self, host: Host) -> None:
-        """Handle what waits, unless the machine is paused or busy."""
+        """Handle pending input, unless the host is down, paused or busy."""
         if host.paused or host.node is None:
             return
         now_s = self.time.time_s
@@ -287,49 +290,53 @@ class VirtualHosts:
             host.busy_until_s = now_s + host.turn_s
             self.time.at(host.busy_until_s, lambda: self._take_turn(host) if host.wanted else None)
         waiting, host.inbox = host.inbox, []
-        links = [link for one in waiting for link in one.links]
-        frames = [frame for one in waiting for frame in one.frames]
-        requests = [of_client for one in waiting for of_client in one.requests]
+        links = [link for arrivals in waiting for link in arrivals.links]
+        frames = [frame for arrivals in waiting for frame in arrivals.frames]
+        requests = [
+            client_requests for arrivals in waiting for client_requests in arrivals.requests
+        ]
         self._turn(host, Arrivals(links, frames, requests))
 
     def _turn(self, host: Host, arrivals: Arrivals) -> None:
-        """One turn of a node: handle, persist, then send."""
+        """Run one turn of a node: handle input, commit, then send."""
         node = host.node
         assert node is not None
         now = node.turn(arrivals, self.now_of(host))
         host.turns += 1
         if self.checks_invariants and host.turns % LOOKS_EVERY == 0:
             node.check_invariants()
-        death = host.dies_at if host.storage.stores else None
-        if death is DeathStep.BEFORE_COMMIT:
-            self.kill(host.name, f"died {death.value}")
+        crash_point = host.dies_at if host.storage.stores else None
+        if crash_point is DeathStep.BEFORE_COMMIT:
+            self.kill(host.name, f"died {crash_point.value}")
             return
-        host.storage.fail_next_commit |= death is DeathStep.COMMIT_FAILS
+        host.storage.fail_next_commit |= crash_point is DeathStep.COMMIT_FAILS
         try:
-            self._complete(host, node, death)
+            self._complete(host, node, crash_point)
         except StorageError as error:
             self.kill(host.name, f"ended: {error.message}")
             return
-        if death is not None:
-            self.kill(host.name, f"died {death.value}")
+        if crash_point is not None:
+            self.kill(host.name, f"died {crash_point.value}")
         else:
             self._plan_wakeup(host, node, now)
 
     def _complete(self, host: Host, node: Node, death: DeathStep | None) -> None:
-        """Persist, then send."""
+        """Commit, then send as much of the output as the crash point allows."""
         if node.observer.active:
             now = self.now_of(host)
             node.observer.commit(now, host.storage.commit, lambda: now)
         else:
             host.storage.commit()
         if death is DeathStep.AMID_SENDING:
-            told = self.rng.randrange(1 + len(node.outbox.to_peers) + len(node.outbox.to_clients))
-            self.flush(host, node, told)
+            destinations = self.rng.randrange(
+                1 + len(node.outbox.to_peers) + len(node.outbox.to_clients)
+            )
+            self.flush(host, node, destinations)
         elif death is None:
             self.flush(host, node)
 
     def flush(self, host: Host, node: Node, told_max: int | None = None) -> None:
-        """Send; at most to so many destinations, where the process dies amid sending."""
+        """Send a node's output. `destinations_max` simulates a crash partway through sending."""
         outbox = node.outbox
         peers = list(outbox.to_peers.items())[:told_max]
         clients = list(outbox.to_clients.values())

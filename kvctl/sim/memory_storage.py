@@ -1,11 +1,12 @@
-"""A storage engine in memory with the durability semantics of the real one.
+"""An in-memory storage engine with the durability semantics of the real one.
 
-The simulation gives every virtual node one of these as its disk. What was committed survives
-`crash()`; what was not is forgotten, as if the turn had never been. Faults are injected: `full`
-refuses writes, `fail_next_commit` makes the next commit raise with nothing applied, and `corrupt`
-damages a record until it is written again. An `image()` of the committed state can be restored
-later, as from a backup. The `witnesses` see every change, such as a simulation that judges it.
-`tests/contracts` holds it to the same tests as SQLite.
+Every simulated node uses one as its disk. Committed data survives `crash()`, and uncommitted data
+is discarded. Faults can be injected: `full` rejects writes, `fail_next_commit` makes the next
+commit raise without applying anything, and `corrupt()` makes a record unreadable until it is
+rewritten. `image()` captures the committed state so that it can be restored like a backup.
+`observers`, such as the simulation's checkers, see every change.
+
+`tests/contracts` runs the same tests against this engine and SQLite.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from kvctl_node.ring.partitioner import PlacedKeys
 
 
 class QueuedHint(NamedTuple):
-    """A place in the queue of a target."""
+    """An entry in the hint queue for a target node."""
 
     place: HintedKey
     since_ms: int
@@ -31,7 +32,7 @@ class QueuedHint(NamedTuple):
 
 @dataclass(frozen=True)
 class DiskImage:
-    """All that a disk has committed, at some moment. The default is an empty disk."""
+    """A snapshot of a disk's committed state. The default is an empty disk."""
 
     records: dict[Position, Record] = field(default_factory=dict)
     metadata: dict[str, bytes] = field(default_factory=dict)
@@ -41,34 +42,34 @@ class DiskImage:
 
 
 class DiskWitness(Protocol):
-    """Sees what one disk does."""
+    """An observer of the writes, commits and crashes of one disk."""
 
     def on_put(self, place: Position, old: Record | None, new: Record | None) -> None:
-        """The turn replaces a copy (None: there is none)."""
+        """Handle an uncommitted change to a record. None means that the record is absent."""
 
     def on_commit(self, records: dict[Position, Record | None]) -> None:
-        """The turn's changes are durable; called just before they replace the committed ones."""
+        """Handle a commit, just before `records` replace the previously committed ones."""
 
     def on_crash(self) -> None:
-        """The turn's changes are gone."""
+        """Handle a crash, which discards the current turn's changes."""
 
 
 class MemoryHintQueues:
-    """Implements `HintQueues` in memory; the engine commits it with the turn's records."""
+    """An in-memory `HintQueues`, which the engine commits together with the turn's records."""
 
     def __init__(self) -> None:
         self.committed: dict[tuple[str, int], QueuedHint] = {}
-        """The durable places by (target, number)."""
+        """Committed hints by (target, number)."""
         self.pending: dict[tuple[str, int], QueuedHint | None] = {}
-        """What the turn changes; None removes."""
+        """The current turn's changes. None marks a removal."""
         self._last = 0
 
     def add(
         self, target: str, partition: int, key: bytes, *, size_bytes: int, since_ms: int
     ) -> int:
         self._last += 1
-        place = HintedKey(self._last, partition, key, size_bytes)
-        self.pending[target, self._last] = QueuedHint(place, since_ms)
+        hinted_key = HintedKey(self._last, partition, key, size_bytes)
+        self.pending[target, self._last] = QueuedHint(hinted_key, since_ms)
         return self._last
 
     def remove(self, target: str, number: int) -> None:
@@ -83,38 +84,38 @@ class MemoryHintQueues:
 
     def queues(self) -> Sequence[HintQueue]:
         queues: dict[str, list[QueuedHint]] = {}
-        now = {**self.committed, **self.pending}
-        for (target, _), hint in sorted(now.items(), key=itemgetter(0)):
+        current = {**self.committed, **self.pending}
+        for (target, _), hint in sorted(current.items(), key=itemgetter(0)):
             if hint is not None:
                 queues.setdefault(target, []).append(hint)
         return [
             HintQueue(
                 target,
                 len(hints),
-                sum(one.place.size_bytes for one in hints),
-                min(one.since_ms for one in hints),
+                sum(hint.place.size_bytes for hint in hints),
+                min(hint.since_ms for hint in hints),
             )
             for target, hints in queues.items()
         ]
 
     def by_key(self) -> dict[bytes, set[str]]:
-        """Key → for whom durable hints of it are kept."""
+        """Map each key that has committed hints to the target nodes of those hints."""
         targets: dict[bytes, set[str]] = {}
         for (target, _), hint in self.committed.items():
             targets.setdefault(hint.place.key, set()).add(target)
         return targets
 
     def commit(self) -> None:
-        for place, hint in self.pending.items():
+        for hint_id, hint in self.pending.items():
             if hint is None:
-                self.committed.pop(place, None)
+                self.committed.pop(hint_id, None)
             else:
-                self.committed[place] = hint
+                self.committed[hint_id] = hint
         self.pending.clear()
 
 
 class MemoryStorageEngine:
-    """Implements `StorageEngine`. After a crash the same object is used again, as the disk is."""
+    """An in-memory `StorageEngine`. Like a disk, the same instance is reused after a crash."""
 
     def __init__(self) -> None:
         self.hints = MemoryHintQueues()
@@ -125,7 +126,7 @@ class MemoryStorageEngine:
         self._pending: dict[Position, Record | None] = {}
         self._pending_metadata: dict[str, bytes] = {}
         self._order: list[Position] = []
-        """Every place ever written, sorted; places without a record are skipped by `scan`."""
+        """Every position ever written, in sorted order. `scan` skips those without a record."""
         self._damaged: set[Position] = set()
         self._corrupt_reads = 0
         self._failed = False
@@ -134,24 +135,26 @@ class MemoryStorageEngine:
         self.witnesses: list[DiskWitness] = []
 
     def get(self, partition: int, key: bytes) -> Record | None:
-        place = Position(partition, key)
-        if place in self._pending:
-            return self._pending[place]
-        if place in self._damaged:
+        position = Position(partition, key)
+        if position in self._pending:
+            return self._pending[position]
+        if position in self._damaged:
             self._corrupt_reads += 1
             raise CorruptRecordError(f"the record for key {key!r} is corrupt")
-        return self._committed.get(place)
+        return self._committed.get(position)
 
     def may_hold(self, placed: PlacedKeys) -> Collection[int]:
-        places = enumerate(zip(placed.partitions, placed.keys, strict=True))
-        known = (self._committed, self._damaged, self._pending)
-        return [at for at, place in places if any(place in some for some in known)]
+        positions = enumerate(zip(placed.partitions, placed.keys, strict=True))
+        tables = (self._committed, self._damaged, self._pending)
+        return [
+            index for index, position in positions if any(position in table for table in tables)
+        ]
 
     def put(self, partition: int, key: bytes, record: Record) -> None:
-        place = Position(partition, key)
-        self._tell_of(place, record)
-        self._pending[place] = record
-        self._index(place)
+        position = Position(partition, key)
+        self._tell_of(position, record)
+        self._pending[position] = record
+        self._index(position)
 
     def put_new(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
         assert len(set(placed.keys)) == len(placed.keys) and not self.may_hold(placed)
@@ -159,9 +162,9 @@ class MemoryStorageEngine:
             self.put(*entry)
 
     def drop(self, partition: int, key: bytes) -> None:
-        place = Position(partition, key)
-        self._tell_of(place, None)
-        self._pending[place] = None
+        position = Position(partition, key)
+        self._tell_of(position, None)
+        self._pending[position] = None
 
     def scan(
         self,
@@ -175,18 +178,18 @@ class MemoryStorageEngine:
         entries: list[StoredEntry] = []
         total_bytes = 0
         for index in range(bisect_left(self._order, start), len(self._order)):
-            place = self._order[index]
-            if place.partition >= stop_partition:
+            position = self._order[index]
+            if position.partition >= stop_partition:
                 break
-            if not place.key.startswith(prefix):
+            if not position.key.startswith(prefix):
                 continue
-            record = self.get(*place)
+            record = self.get(*position)
             if record is None:
                 continue
             total_bytes += len(record.content)
             if len(entries) == limit or (entries and total_bytes > bytes_max):
-                return ScanPage(entries, place)
-            entries.append(StoredEntry(*place, record))
+                return ScanPage(entries, position)
+            entries.append(StoredEntry(*position, record))
         return ScanPage(entries, None)
 
     def metadata(self, name: str) -> bytes | None:
@@ -199,18 +202,18 @@ class MemoryStorageEngine:
         (self.conflicted.add if conflicted else self.conflicted.discard)(key)
 
     def sync(self) -> None:
-        """There is no power to lose."""
+        """Do nothing, because memory has no buffers to flush."""
 
     @property
     def _unreadable(self) -> set[Position]:
-        """Damaged records that the turn does not replace."""
+        """The positions of corrupt records that the current turn has not replaced."""
         return self._damaged - self._pending.keys()
 
     def holes(self) -> frozenset[int]:
-        return frozenset(place.partition for place in self._unreadable)
+        return frozenset(position.partition for position in self._unreadable)
 
     def forget_quarantined(self, partitions: Collection[int]) -> None:
-        """Damaged records are missing from the turn's commit on."""
+        """Delete the corrupt records at the next commit, if all of them lie in `partitions`."""
         if self.holes() <= set(partitions):
             self._pending.update(dict.fromkeys(self._unreadable))
 
@@ -218,7 +221,11 @@ class MemoryStorageEngine:
         return not self.full
 
     def commit(self) -> None:
-        """Raises `StorageFullError` when asked to, and from then on until `crash()`."""
+        """Commit the current turn's changes.
+
+        Raise `StorageFullError` if `fail_next_commit` is set. Later commits then raise
+        `StorageError` until `crash()` is called.
+        """
         if not self._pending and not self._pending_metadata and not self.hints.pending:
             return
         if self._failed:
@@ -227,14 +234,14 @@ class MemoryStorageEngine:
             self.fail_next_commit = False
             self._failed = True
             raise StorageFullError("commit failed: the disk is full")
-        for witness in self.witnesses:
-            witness.on_commit(self._pending)
-        for place, record in self._pending.items():
-            self._damaged.discard(place)
+        for observer in self.witnesses:
+            observer.on_commit(self._pending)
+        for position, record in self._pending.items():
+            self._damaged.discard(position)
             if record is None:
-                self._committed.pop(place, None)
+                self._committed.pop(position, None)
             else:
-                self._committed[place] = record
+                self._committed[position] = record
         self._committed_metadata.update(self._pending_metadata)
         self._committed_conflicts = frozenset(self.conflicted)
         self.hints.commit()
@@ -249,7 +256,7 @@ class MemoryStorageEngine:
             keys_estimate=len(self._committed) + len(self._pending),
             memtable_keys=len(self._committed),
             corrupt_sstables=tuple(
-                f"record {at}:{key.hex()}" for at, key in sorted(self._unreadable)
+                f"record {partition}:{key.hex()}" for partition, key in sorted(self._unreadable)
             ),
             corrupt_records=self._corrupt_reads,
         )
@@ -258,30 +265,30 @@ class MemoryStorageEngine:
         self.crash()
 
     def crash(self) -> None:
-        """What was not committed never happened."""
+        """Discard all uncommitted changes."""
         self._pending.clear()
         self._pending_metadata.clear()
         self.hints.pending.clear()
         self.conflicted = set(self._committed_conflicts)
         self._failed = self.fail_next_commit = False
-        for witness in self.witnesses:
-            witness.on_crash()
+        for observer in self.witnesses:
+            observer.on_crash()
 
     def committed(self, partition: int, key: bytes) -> Record | None:
-        """What the disk holds of a key, readable or not."""
+        """Return the committed record for a key, even if it is marked corrupt."""
         return self._committed.get(Position(partition, key))
 
     def committed_places(self) -> list[Position]:
-        """Where the disk holds something, in order."""
+        """Return the sorted positions of all committed records."""
         return sorted(self._committed)
 
     @property
     def stores(self) -> bool:
-        """Whether the turn wants a record stored or dropped."""
+        """True if the current turn has written or deleted a record."""
         return bool(self._pending)
 
     def image(self) -> DiskImage:
-        """The committed state as it is now."""
+        """Return a snapshot of the committed state."""
         return DiskImage(
             dict(self._committed),
             dict(self._committed_metadata),
@@ -291,7 +298,7 @@ class MemoryStorageEngine:
         )
 
     def restore(self, image: DiskImage) -> None:
-        """Replace everything by an image: of a backup, or of an empty disk."""
+        """Replace the contents of the disk with a backup or an empty image."""
         self._committed_conflicts = image.conflicted
         self.crash()
         self._committed = dict(image.records)
@@ -301,21 +308,21 @@ class MemoryStorageEngine:
         self.hints.committed = dict(image.hints)
 
     def is_damaged(self, place: Position) -> bool:
-        """Whether reading the committed record raises."""
+        """Return True if reading the committed record would raise `CorruptRecordError`."""
         return place in self._damaged
 
     def corrupt(self, partition: int, key: bytes) -> None:
-        """Damage a committed record: reading it raises until it is written again."""
+        """Mark a committed record as corrupt, so that reads raise until it is rewritten."""
         self._damaged.add(Position(partition, key))
 
     def _tell_of(self, place: Position, new: Record | None) -> None:
         if self.witnesses:
             readable = place in self._pending or place not in self._damaged
             old = self.get(*place) if readable else None
-            for witness in self.witnesses:
-                witness.on_put(place, old, new)
+            for observer in self.witnesses:
+                observer.on_put(place, old, new)
 
     def _index(self, place: Position) -> None:
-        at = bisect_left(self._order, place)
-        if at == len(self._order) or self._order[at] != place:
-            self._order.insert(at, place)
+        index = bisect_left(self._order, place)
+        if index == len(self._order) or self._order[index] != place:
+            self._order.insert(index, place)

@@ -1,8 +1,8 @@
-"""The network between virtual nodes: frames arrive late, out of order, twice, or never.
+"""The simulated network, which can delay, reorder, duplicate and drop messages.
 
-Faults apply to single messages, by directed link, as those that the real transport injects. A frame
-passes through the real codec. Frames overtake each other when their delays differ by more than the
-time between them, which is harsher than TCP.
+Faults apply to individual messages on a directed link, like those that the real transport injects.
+Frames pass through the real codec. One frame overtakes another if their delays differ by more than
+the time between them, which is harsher than TCP.
 """
 
 from __future__ import annotations
@@ -17,27 +17,27 @@ from kvctl_node.protocol.peer_frames import decode_peer_frame
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 
 Link = tuple[str, str]
-"""(sender, receiver)."""
+"""A directed link: (sender, receiver)."""
 
 
 @dataclass(frozen=True)
 class LinkQuality:
-    """What one direction of a link does to messages. Rates are probabilities."""
+    """The fault model of a directed link. Rates are probabilities per message."""
 
     loss: float = 0.0
     duplicates: float = 0.0
     stragglers: float = 0.0
-    """Messages that leave their frame and arrive up to `straggle_s` later."""
+    """The probability that a message is split from its frame and delayed by up to `straggle_s`."""
     straggle_s: float = 0.0
     delay_s: float = 0.0
-    """Added to the latency of every frame."""
+    """Extra latency for every frame."""
 
 
 PERFECT = LinkQuality()
 
 
 class VirtualNetwork:
-    """All links. `deliver` is told of every frame that arrives: receiver, frame."""
+    """The links between all nodes. Calls `deliver(receiver, frame)` when a frame arrives."""
 
     def __init__(
         self,
@@ -49,17 +49,20 @@ class VirtualNetwork:
     ) -> None:
         self.latency_s = latency_s
         self.cut: set[Link] = set()
-        """Directed links on which every message is lost; the connection itself stays up."""
+        """The directed links that drop every message. Their connections stay open."""
         self.quality: dict[Link, LinkQuality] = {}
         self.usual = PERFECT
-        """The quality of links that `quality` does not name."""
+        """The quality of links that have no entry in `quality`."""
         self.tap: Callable[[str, str, PeerMessage], bool] | None = None
-        """Sees every message (sender, receiver, message); False loses it."""
+        """A filter called with (sender, receiver, message). Returning False drops the message."""
         self.witness: Callable[[str, str, PeerMessage, float | None], None] | None = None
-        """Told of every message and when it will arrive, None: never."""
+        """A callback that receives every message with its arrival time, or None if it is dropped.
+        """
         self.keep: Callable[[str, PeerFrame], bool] | None = None
-        """Offered every message that is not lost, in a frame of its own, with its receiver. True:
-        it travels no further by itself, and whoever keeps it may hand it to the receiver."""
+        """A callback that receives (receiver, single-message frame) for every message not dropped.
+
+        Returning True removes the message from the network and leaves its delivery to the callback.
+        """
         self._time = time
         self._rng = rng
         self._deliver = deliver
@@ -67,10 +70,10 @@ class VirtualNetwork:
     def send(
         self, sender: str, receiver: str, epoch: int, messages: list[PeerMessage], clock: bytes
     ) -> None:
-        """Take a turn's messages to one receiver, under the sender's trace clock."""
+        """Send one turn's messages to a receiver, stamped with the sender's trace clock."""
         quality = self.quality.get((sender, receiver), self.usual)
-        together: list[PeerMessage] = []
-        alone: list[PeerMessage] = []
+        batched: list[PeerMessage] = []
+        separate: list[PeerMessage] = []
         for message in messages:
             if self._loses(sender, receiver, message, quality):
                 if self.witness is not None:
@@ -81,13 +84,13 @@ class VirtualNetwork:
             ):
                 continue
             straggles = quality.stragglers and self._rng.random() < quality.stragglers
-            (alone if straggles else together).append(message)
+            (separate if straggles else batched).append(message)
             if quality.duplicates and self._rng.random() < quality.duplicates:
-                alone.append(message)
+                separate.append(message)
         base_s = self._time.time_s + quality.delay_s
-        if together:
-            self._carry(PeerFrame(sender, epoch, together, clock), receiver, base_s)
-        for message in alone:
+        if batched:
+            self._carry(PeerFrame(sender, epoch, batched, clock), receiver, base_s)
+        for message in separate:
             later_s = base_s + self._rng.uniform(0, quality.straggle_s)
             self._carry(PeerFrame(sender, epoch, [message], clock), receiver, later_s)
 
