@@ -1,17 +1,20 @@
-"""Guided demonstrations: scenario files, and what plays them.
+"""Guided demos: the scenario file format and the code that runs scenarios.
 
-A scenario is a readable TOML file with explanations, kvctl commands, and claims about their output.
-`kvctl demo NAME` plays one from `scenarios/`, `kvctl run FILE` plays any other file.
+A scenario is a TOML file with narration, kvctl commands, and assertions about their output.
+`kvctl demo NAME` runs a bundled scenario from `scenarios/`, and `kvctl run FILE` runs any other.
 
-    scenario.py    the file: its model, and every complaint about it, with step and line
-    claims/        what it says of a command's output, and whether that holds
-    rendering.py   a command and its output, as they are shown
-    command.py     running a kvctl command line inside this process
-    stage.py       the cluster it is played on: one of its own, or one that is there
-    runner.py      the play: step by step, up to a verdict
-    in_lab.py      the play without processes, in a run of `kvctl.lab`
-    telling/       telling it: on a terminal, or beside the picture of the cluster
-    library.py     the scenarios that are shipped
-    performance.py all of it together
-    commands.py    `kvctl demo` and `kvctl run`
+    scenario             the file format and its validation
+    assertions           checks on a command's output
+    selectors            the path syntax that selects a value from the output
+    variables            `$name` substitution
+    library              the bundled scenarios
+    fixture              the cluster that a scenario runs on, temporary or existing
+    executor             runs a kvctl command line and captures its output
+    lab_backend          runs the commands in `kvctl.lab` instead of on real nodes
+    runner               executes the steps and reaches a verdict
+    rendering            formats a command's output for the transcript
+    console_reporter     prints the transcript
+    dashboard_reporter   shows the transcript on the dashboard
+    lab_reporter         shows the transcript in the lab
+    play                 entry points that combine a fixture, a runner and a reporter
 """

@@ -1,9 +1,9 @@
-"""A condition on a command's output, and the verdict if it does not hold.
+"""Assertions about a command's output, and their verdicts.
 
-A step has two kinds of conditions. `check` is a claim of the scenario: if it fails, the scenario is
-refuted. `require` is needed for the claims to mean anything, such as a fault that really stopped
-messages: if it fails, the scenario is undecided. It is undecided, too, if the output lacks the
-value that a condition asks for.
+A step has two kinds of assertions. If a `check` fails, the scenario fails. A `require` is a
+precondition that makes the checks meaningful, such as a fault having actually dropped messages; if
+it fails, the scenario is undecided. The scenario is also undecided if the output lacks the value
+that an assertion selects.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from kvctl_node.errors import ConfigError
 
 
 class Verdict(StrEnum):
-    """The result of a check, and of a whole scenario."""
+    """The result of a check or of an entire scenario."""
 
     HOLDS = "holds"
     NO = "no"
@@ -67,9 +67,9 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
     @property
     def comparison(self) -> tuple[str, Any]:
-        """Its name, and what is expected. Raises `ConfigError` unless there is just one."""
-        found = {name: getattr(self, name) for name in _COMPARISONS}
-        given = [(name, expected) for name, expected in found.items() if expected is not UNSET]
+        """The comparison's name and operand. Raises `ConfigError` unless exactly one is set."""
+        operands = {name: getattr(self, name) for name in _COMPARISONS}
+        given = [(name, expected) for name, expected in operands.items() if expected is not UNSET]
         if len(given) != 1:
             raise ConfigError(
                 f"check {self.claim!r} must have exactly one comparison, but has {len(given)}",
@@ -78,18 +78,18 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         return given[0]
 
     def validate(self) -> None:
-        """Raises `ConfigError`, or `SelectionSyntaxError`, when the check makes no sense."""
+        """Raise `ConfigError` or `SelectionSyntaxError` if the check is malformed."""
         if not self.claim.strip():
             raise ConfigError(
                 "check has an empty `claim`",
                 hint="describe what the check verifies in one sentence",
             )
         name, expected = self.comparison
-        for selection in (self.value, expected) if name == "less_than" else (self.value,):
-            check_selection(selection.replace("$", ""))
+        for selector in (self.value, expected) if name == "less_than" else (self.value,):
+            check_selection(selector.replace("$", ""))
 
     def texts(self) -> list[str]:
-        """All texts that may contain variables."""
+        """Return every string in the check that can contain variables."""
         return [self.claim, self.value, *_strings(self.comparison[1])]
 
 
@@ -109,9 +109,9 @@ class CheckResult(msgspec.Struct, frozen=True):
 
 
 def _numbers(compare: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool]:
-    """The comparison, which does not hold of what is no number."""
-    return lambda found, expected: (
-        _is_number(found) and _is_number(expected) and compare(found, expected)
+    """Wrap a comparison so that it returns False unless both operands are numbers."""
+    return lambda actual, expected: (
+        _is_number(actual) and _is_number(expected) and compare(actual, expected)
     )
 
 
@@ -120,14 +120,14 @@ def _is_number(value: Any) -> bool:
 
 
 def _has(found: list[Any] | str, it: Any) -> bool:
-    """In a text, what is no text itself is looked for as JSON writes it: a number by its digits."""
+    """Test for membership. When searching a string, encode a non-string item as JSON first."""
     if isinstance(found, str) and not isinstance(it, str):
         it = msgspec.json.encode(it).decode()
     return it in found
 
 
 def _sorted(values: list[Any]) -> list[bytes]:
-    """Values of any kind in one order: that of their encoding."""
+    """Return the values as sorted JSON, which gives values of mixed types a total order."""
     return sorted(msgspec.json.encode(value) for value in values)
 
 
@@ -136,30 +136,33 @@ _COMPARISONS: dict[str, tuple[str, Callable[[Any, Any], bool]]] = {
     "differs_from": ("anything but {}", operator.ne),
     "any_order": (
         "{} in any order",
-        lambda found, these: isinstance(found, list) and _sorted(found) == _sorted(these),
+        lambda actual, expected: isinstance(actual, list) and _sorted(actual) == _sorted(expected),
     ),
     "contains": (
         "a value containing {}",
-        lambda found, it: isinstance(found, list | str) and _has(found, it),
+        lambda actual, item: isinstance(actual, list | str) and _has(actual, item),
     ),
     "lacks": (
         "a value not containing {}",
-        lambda found, it: isinstance(found, list | str) and not _has(found, it),
+        lambda actual, item: isinstance(actual, list | str) and not _has(actual, item),
     ),
     "at_least": ("at least {}", _numbers(operator.ge)),
     "at_most": ("at most {}", _numbers(operator.le)),
     "less_than": ("less than {}", _numbers(operator.lt)),
 }
-"""Comparison → the words after 'expected', and whether it holds."""
+"""For each comparison, a template for the text after "expected", and its predicate."""
 
 
 def judge(
     check: Check, document: Any, variables: Variables, *, step: int, refutes: bool
 ) -> CheckResult:
-    """Compare a command's output with a check; if it `refutes`, a failure is a No."""
+    """Evaluate a check against a command's output.
+
+    A mismatch has the verdict `NO` if `refutes` is True, and `UNDECIDED` otherwise.
+    """
     claim = variables.fill(check.claim)
     try:
-        found = select(document, variables.fill(check.value))
+        actual = select(document, variables.fill(check.value))
         comparison, expected = check.comparison
         expected = variables.fill_all(expected)
         if comparison == "less_than":
@@ -168,16 +171,16 @@ def judge(
         return CheckResult(
             step, claim, Verdict.UNDECIDED, None, f"cannot evaluate the check: {error.message}"
         )
-    words, holds = _COMPARISONS[comparison]
-    if holds(found, expected):
-        return CheckResult(step, claim, Verdict.HOLDS, found)
-    problem = f"expected {words.format(msgspec.json.encode(expected).decode())}"
-    return CheckResult(step, claim, Verdict.NO if refutes else Verdict.UNDECIDED, found, problem)
+    template, holds = _COMPARISONS[comparison]
+    if holds(actual, expected):
+        return CheckResult(step, claim, Verdict.HOLDS, actual)
+    problem = f"expected {template.format(msgspec.json.encode(expected).decode())}"
+    return CheckResult(step, claim, Verdict.NO if refutes else Verdict.UNDECIDED, actual, problem)
 
 
 def _strings(value: Any) -> list[str]:
     if isinstance(value, str):
         return [value]
     if isinstance(value, list):
-        return [text for one in value for text in _strings(one)]
+        return [text for item in value for text in _strings(item)]
     return []

@@ -1,8 +1,8 @@
-"""Printing a play: explanations, commands, outputs, results, verdict.
+"""Console output for a scenario: narration, commands, their output, checks and the verdict.
 
-All of it goes to standard output in the order in which it happens. Colours carry no information of
-their own. With `--step` the narrator waits for Enter before each step, until the input ends.
-Below a command, every line that the command did not print is a `#` comment.
+The transcript goes to standard output in chronological order, and color is never the only carrier
+of information. With `--step`, the reporter waits for Enter before each step until standard input
+ends. Below a command, every line that the command did not print is a `#` comment.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ from kvctl.text.escaping import printable
 WIDTH_MAX = 88
 _INDENT = "       "
 _TAB = "\t"
-"""Separates the columns of a command that prints lines."""
+"""The column separator in plain command output."""
 _COLORS = {
     Verdict.HOLDS: 32,
     Verdict.NO: 31,
     Verdict.UNDECIDED: 33,
 }
-"""Green, red and yellow, as terminals number them."""
+"""The ANSI color codes for green, red and yellow."""
 
 
 class Narrator(Audience):
-    """Tells a play to people."""
+    """A reporter that prints a scenario's transcript."""
 
     def __init__(self, out: Output, *, by_step: bool) -> None:
         self._out = out
@@ -41,10 +41,10 @@ class Narrator(Audience):
         columns = shutil.get_terminal_size((WIDTH_MAX, 24)).columns
         self._width = max(40, min(columns, WIDTH_MAX))
         self._head = ""
-        """The number of a step without an explanation, printed before its command."""
+        """The number of a step without narration, to be printed before its command."""
 
     def opening(self, scenario: Scenario, stage: Sequence[str]) -> None:
-        """Title, question, and sentences about the cluster it is played on."""
+        """Print the scenario's title and question, and a description of its cluster."""
         self._line(self._style(scenario.title, bold=True))
         if scenario.question:
             self._paragraphs(scenario.question, "")
@@ -66,8 +66,8 @@ class Narrator(Audience):
         if not self._head:
             self._line("")
         retries = f"  # retried for up to {format_duration(waits_s)}" if waits_s else ""
-        shown = self._style(f"$ {line}", bold=True) + (retries and self._style(retries, dim=True))
-        self._line(f"{self._head or _INDENT}{shown}")
+        styled = self._style(f"$ {line}", bold=True) + (retries and self._style(retries, dim=True))
+        self._line(f"{self._head or _INDENT}{styled}")
         self._head = ""
 
     def on_output(self, lines: Sequence[str]) -> None:
@@ -86,9 +86,9 @@ class Narrator(Audience):
     def closing(
         self, result: Result, conclusion: str, quiz: Sequence[Question], *, by_hand: bool
     ) -> None:
-        """The verdict, the conclusion, and the questions with their answers.
+        """Print the verdict, the conclusion and the quiz.
 
-        `by_hand`: wait for Enter before each answer.
+        If `interactive` is set, wait for Enter before revealing each answer.
         """
         self._line("")
         verdict = self._style(
@@ -125,7 +125,7 @@ class Narrator(Audience):
             self._line(f"{_INDENT}{self._style(line, color=color, dim=not color)}")
 
     def _paragraphs(self, text: str, head: str) -> None:
-        """Text in paragraphs, wrapped; `head` stands before the first, the rest is indented."""
+        """Print wrapped paragraphs with a hanging indent, putting `head` before the first line."""
         blank = " " * len(head)
         for number, paragraph in enumerate(text.strip().split("\n\n")):
             if number:
@@ -140,7 +140,7 @@ class Narrator(Audience):
                 self._line(line)
 
     def _line(self, text: str) -> None:
-        """Print a line. Only the colours given here are control characters in it."""
+        """Print a line. The only escape sequences in `text` must be those that `_style` added."""
         self._out.write(text.encode() + b"\n")
 
     def _style(self, text: str, *, color: int = 0, bold: bool = False, dim: bool = False) -> str:

@@ -1,7 +1,7 @@
-"""A play on the dashboard: the story stands below the cluster that it is played on.
+"""Dashboard output for a scenario, shown in a narration pane below the cluster view.
 
-The application has the main thread, the play one of its own. A page of the story is a step with an
-explanation; it is turned when the reader says so.
+The application runs on the main thread and the scenario on a worker thread. Each narrated step is
+one page of the pane, and the user decides when to advance.
 """
 
 from __future__ import annotations
@@ -35,21 +35,21 @@ PAGES = {
     "repair": "merkle",
     "events": "timeline",
 }
-"""Command → the page that shows what it is about."""
+"""The dashboard page to display for each command."""
 _STYLES = {Verdict.HOLDS: OK, Verdict.NO: BAD, Verdict.UNDECIDED: WARN}
 
 
 class StoryTeller(Audience):
-    """Tells a play as a `Story`."""
+    """A reporter that writes a scenario's transcript to the dashboard's narration pane."""
 
     def __init__(self, story: Story, scenario: Scenario, pages: Mapping[str, str] = PAGES) -> None:
-        """`pages`: command → the page that shows what it is about."""
+        """Create the reporter. `pages` maps command names to the dashboard pages to display."""
         self._story = story
         self._scenario = scenario
         self._pages = pages
 
     def on_step(self, number: int, total: int, words: str) -> None:
-        """A step without an explanation belongs to the one before."""
+        """Start a new page, unless the step has no narration and continues the previous one."""
         if words or number == 1:
             self._story.turn(f"{self._scenario.title} (step {number} of {total})")
             self._paragraphs(words)
@@ -59,9 +59,9 @@ class StoryTeller(Audience):
         self._story.tell(Text(f"$ {line}", "bold"))
 
     def on_output(self, lines: Sequence[str]) -> None:
-        # Tabs separate the columns of a command that prints lines; the pane would show their code.
-        told = (line.replace("\t", "  ") for line in lines[:OUTPUT_LINES_MAX])
-        self._story.tell(*(Text(line) for line in told))
+        # Plain output separates columns with tabs, which the pane would display as escapes.
+        visible = (line.replace("\t", "  ") for line in lines[:OUTPUT_LINES_MAX])
+        self._story.tell(*(Text(line) for line in visible))
         if len(lines) > OUTPUT_LINES_MAX:
             self.on_notes([omitted(len(lines) - OUTPUT_LINES_MAX)])
 
@@ -74,56 +74,56 @@ class StoryTeller(Audience):
             self.on_notes([f"  {explained(result)}"])
 
     def closing(self, result: Result, conclusion: str) -> None:
-        """The verdict, and what follows from it."""
+        """Show the verdict and the conclusion on a final page."""
         self._story.turn(f"{self._scenario.title} (verdict: {result.verdict.value})")
         self._story.tell(Text(result.reason, _STYLES[result.verdict]))
         self._paragraphs(conclusion)
         self._story.hint = "q quit"
 
     def _paragraphs(self, text: str) -> None:
-        paragraphs = (" ".join(one.split()) for one in text.strip().split("\n\n"))
-        self._story.tell(*(Text(one) for one in paragraphs if one))
+        paragraphs = (" ".join(paragraph.split()) for paragraph in text.strip().split("\n\n"))
+        self._story.tell(*(Text(paragraph) for paragraph in paragraphs if paragraph))
 
 
 def play_beside(app: App[None], runner: Runner, story: Story, teller: StoryTeller) -> Result:
-    """Play while an application is open that shows the story.
+    """Run a scenario on a worker thread while `app` displays its narration.
 
-    Raises what the play raises, and `KeyboardInterrupt` if it is left too early.
+    Propagate the runner's exceptions, and raise `KeyboardInterrupt` if the user quits early.
     """
 
-    def told() -> Result:
+    def run_and_report() -> Result:
         result = runner.play()
         teller.closing(result, runner.conclusion())
         return result
 
-    def on_end(ended: Future[Result]) -> None:
-        # The dashboard may not be up yet, so it is not told: it looks.
-        story.is_broken_off = ended.exception() is not None
+    def on_end(finished: Future[Result]) -> None:
+        # The dashboard may not be running yet, so set a flag that it polls.
+        story.is_broken_off = finished.exception() is not None
 
     with ThreadPoolExecutor(1) as pool:
-        playing = pool.submit(told)
-        playing.add_done_callback(on_end)
+        future = pool.submit(run_and_report)
+        future.add_done_callback(on_end)
         try:
             app.run()
         finally:
             story.leave()
-        return playing.result()
+        return future.result()
 
 
 def perform_there(scenario: Scenario, out: Output, stage: Stage) -> Result:
-    """Play a scenario on the dashboard; errors as `kvctl.demos.play.perform`."""
+    """Run a scenario on the dashboard. Raise the same errors as `play.run_scenario`."""
     story = Story()
-    teller = StoryTeller(story, scenario)
+    reporter = StoryTeller(story, scenario)
     runner = Runner(
         scenario,
         partial(run_apart, stage.cluster, lambda: story.is_left),
-        teller,
+        reporter,
         keys=stage.keys,
         pause=story.pause,
     )
     try:
         app = watching_app(stage.cluster, read_only=True, story=story)
-        return play_beside(app, runner, story, teller)
+        return play_beside(app, runner, story, reporter)
     finally:
         if stage.lives_on:
             for problem in runner.tidy_up():

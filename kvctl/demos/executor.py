@@ -1,8 +1,8 @@
-"""Running a kvctl command line, and catching what it prints.
+"""Execution of a kvctl command line with its output captured.
 
-Inside this process the same code runs as for a command typed at a prompt. Standard output and input
-are replaced meanwhile. They are no terminal, but `--output table` makes the command print tables
-and notes. A process of its own takes longer, and leaves the terminal of this one alone.
+In-process execution runs the same code as a command typed at a prompt, with the standard streams
+replaced. The replacements are not terminals, so `--output table` is passed to get tables and notes.
+A subprocess is slower, but leaves this process's terminal untouched.
 """
 
 from __future__ import annotations
@@ -25,22 +25,23 @@ from kvctl.text.command_hints import wants_json
 LOOK_INTERVAL_S = 0.2
 KVCTL = (sys.executable, "-P", "-m", "kvctl")
 CLUSTER_VARIABLE = "KVCTL_CLUSTER"
-"""Selects the cluster. With `-c`, hints would repeat an option that the transcript lacks."""
+"""Selects the cluster. With `-c`, hints would mention an option that the transcript omits."""
 
 
 class CommandResult(NamedTuple):
-    """What a command left behind."""
+    """The exit code and captured output of a command."""
 
     code: int
     stdout: bytes
     stderr: str
 
     def document(self, arguments: Sequence[str]) -> Any:
-        """The document that selections read: the printed JSON, or without `-o json` the plain
-        texts.
+        """Return the document that selectors are evaluated against.
 
-        For JSON Lines it is a list. If the command failed and printed nothing on stdout, it is the
-        error, `{"error": {"kind", ...}}`. None if the command should have printed JSON and did not.
+        With JSON output, this is the decoded document, or a list for JSON Lines. If the command
+        failed with nothing on stdout, it is the error, `{"error": {"kind", ...}}`. It is None if
+        the expected JSON is missing or invalid. Without JSON output, it is a dict of `stdout`,
+        `stderr` and `exit`.
         """
         if not wants_json(list(arguments)):
             text = self.stdout.decode("utf-8", "replace")
@@ -64,8 +65,10 @@ def _error_in(stderr: str) -> Any:
 
 
 Execute = Callable[[Sequence[str], bytes], CommandResult]
-"""Runs a command line: the arguments after `kvctl`, and its standard input. Raises
-`KeyboardInterrupt` when the command was interrupted."""
+"""A function that runs a command, given the arguments after `kvctl` and its standard input.
+
+It raises `KeyboardInterrupt` if the command is interrupted.
+"""
 
 
 def run_here(cluster: str, arguments: Sequence[str], stdin: bytes) -> CommandResult:
@@ -92,20 +95,20 @@ def run_apart(
     *,
     program: Sequence[str] = KVCTL,
 ) -> CommandResult:
-    """Run a command in a process of its own, so that this one can draw meanwhile.
+    """Run a command in a subprocess, so that this process can keep drawing its UI.
 
-    It is interrupted when `is_left` becomes true.
+    Interrupt the command if `is_canceled()` changes from False to True while it runs.
     """
-    was_left, unsent = is_left(), stdin or None
-    line = [*program, *_with_options(cluster, arguments)]
+    was_canceled, unsent = is_left(), stdin or None
+    argv = [*program, *_with_options(cluster, arguments)]
     env = os.environ | {CLUSTER_VARIABLE: cluster}
-    with Popen(line, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=env) as process:
+    with Popen(argv, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=env) as process:
         while True:
             try:
                 out, err = process.communicate(unsent, timeout=LOOK_INTERVAL_S)
             except TimeoutExpired:
                 unsent = None
-                if is_left() and not was_left:
+                if is_left() and not was_canceled:
                     process.send_signal(SIGINT)
                     raise KeyboardInterrupt from None
             else:

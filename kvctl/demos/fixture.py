@@ -1,10 +1,10 @@
-"""The cluster of a scenario: a new one, or one that runs already.
+"""The cluster that a scenario runs on, which is either temporary or already running.
 
-A new cluster has a temporary home. It is removed at the end, also after a failure or Ctrl-C; if
-this process is killed, a watchdog removes it. During the play `KVCTL_HOME` points to that home, so
-that every command uses that cluster.
+A temporary cluster has its own home directory, which is removed at the end, even after a failure or
+Ctrl-C. If this process is killed, a watchdog removes it. `KVCTL_HOME` points to that directory
+while the scenario runs, so that every command uses the temporary cluster.
 
-On a running cluster, the scenario's keys get unique names, and its `[[finally]]` steps undo its
+On an existing cluster, the scenario's keys get unique names, and its `[[finally]]` steps undo its
 changes to nodes and links.
 """
 
@@ -27,12 +27,12 @@ from kvctl.text.escaping import quoted
 from kvctl_node.config import ClusterConfig, TimingConfig
 
 FAST = 4
-"""`fast` divides the intervals of gossip, failure detection and handoff by this."""
+"""The factor by which `fast` timing shortens gossip, failure detection and handoff intervals."""
 HOME_VARIABLE = "KVCTL_HOME"
 
 
 Timing = Literal["real", "fast"]
-"""The intervals of a scenario's own cluster."""
+"""The timing profile of a temporary cluster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,16 +41,16 @@ class Stage:
 
     cluster: str
     keys: dict[str, str]
-    """Key name of the scenario → the key itself."""
+    """The actual key for each of the scenario's key variables."""
     sentences: list[str]
-    """About the cluster, for people."""
+    """Sentences that describe the cluster to the user."""
     lives_on: bool
-    """True if the cluster remains after the play, so that changes have to be undone."""
+    """True if the cluster outlives the scenario, so that changes must be undone."""
 
 
 @contextmanager
 def own_stage(scenario: Scenario, timing: Timing, *, timeout_s: float) -> Iterator[Stage]:
-    """Make a cluster for the scenario, and remove it afterwards. Raises what `up` raises."""
+    """Start a cluster for a scenario and remove it on exit. Raise the same errors as `kvctl up`."""
     config = scenario.cluster.to_config()
     if timing == "fast":
         config = msgspec.structs.replace(config, timing=faster(config.timing))
@@ -64,24 +64,24 @@ def own_stage(scenario: Scenario, timing: Timing, *, timeout_s: float) -> Iterat
 
 
 def standing_stage(scenario: Scenario, name: str) -> Stage:
-    """A running cluster.
+    """Return a fixture for a cluster that is already running.
 
-    Raises `ClusterNotFoundError`, and `ContradictionError` if the scenario needs another quorum, or
-    more nodes.
+    Raise `ClusterNotFoundError` if the cluster does not exist, or `ContradictionError` if the
+    scenario needs more nodes, different quorum settings or a fresh cluster.
     """
     directory, config = open_cluster(name)
     _check_fits(scenario, config)
-    mark = secrets.token_hex(3)
+    suffix = secrets.token_hex(3)
     return Stage(
         directory.name,
-        {key: f"{key}-{mark}" for key in scenario.keys},
+        {key: f"{key}-{suffix}" for key in scenario.keys},
         [f"Running on cluster {directory.name!r}: {_words(config)}."],
         lives_on=True,
     )
 
 
 def faster(timing: TimingConfig) -> TimingConfig:
-    """The same intervals, all of them shorter; the timeouts of requests stay the same."""
+    """Return `timing` with shorter background intervals. Request timeouts are unchanged."""
     return msgspec.structs.replace(
         timing,
         gossip_interval_ms=max(1, timing.gossip_interval_ms // FAST),
@@ -92,7 +92,7 @@ def faster(timing: TimingConfig) -> TimingConfig:
 
 
 def _check_fits(scenario: Scenario, config: ClusterConfig) -> None:
-    wanted, quorum = scenario.cluster, config.quorum
+    spec, quorum = scenario.cluster, config.quorum
     hint = "omit -c to run it on a temporary cluster"
     if scenario.own_cluster_only:
         raise ContradictionError(
@@ -100,25 +100,25 @@ def _check_fits(scenario: Scenario, config: ClusterConfig) -> None:
             "it destroys data or needs a fresh cluster",
             hint=hint,
         )
-    if len(config.nodes) < wanted.nodes:
+    if len(config.nodes) < spec.nodes:
         raise ContradictionError(
-            f"scenario {scenario.name!r} needs {wanted.nodes} nodes, "
+            f"scenario {scenario.name!r} needs {spec.nodes} nodes, "
             f"but cluster {config.name!r} has {len(config.nodes)}",
             hint=hint,
         )
-    for letter, asked, there in (
-        ("n", wanted.replicas, quorum.n),
-        ("r", wanted.r, quorum.r),
-        ("w", wanted.w, quorum.w),
-        ("mode", wanted.mode, quorum.mode),
+    for setting, required, actual in (
+        ("n", spec.replicas, quorum.n),
+        ("r", spec.r, quorum.r),
+        ("w", spec.w, quorum.w),
+        ("mode", spec.mode, quorum.mode),
     ):
-        if asked != there:
+        if required != actual:
             raise ContradictionError(
-                f"scenario {scenario.name!r} needs {letter}={asked}, "
-                f"but cluster {config.name!r} has {letter}={there}",
+                f"scenario {scenario.name!r} needs {setting}={required}, "
+                f"but cluster {config.name!r} has {setting}={actual}",
                 hint=hint
-                if letter == "n"
-                else f"{hint}, or run `kvctl config set {letter}={asked}`",
+                if setting == "n"
+                else f"{hint}, or run `kvctl config set {setting}={required}`",
             )
 
 
@@ -130,5 +130,5 @@ def _words(config: ClusterConfig) -> str:
 
 
 def home_set_to(path: str) -> AbstractContextManager[None]:
-    """`KVCTL_HOME` of this process points to `path` for the length of a `with` block."""
+    """Set `KVCTL_HOME` to `path` for the duration of a `with` block."""
     return variable_set(HOME_VARIABLE, path)

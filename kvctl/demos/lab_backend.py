@@ -1,8 +1,7 @@
-"""A play without processes: the scenario's commands are steps in a run of the lab.
+"""A backend that runs a scenario's commands as lab steps instead of on real processes.
 
-The clock is that of the run, so nobody waits: a demo takes a tenth of a second. On a terminal the
-story stands below the lab, and the reader can look at each message, go back, and try something
-else.
+Time is simulated, so a demo takes about a tenth of a second. On a terminal, the narration appears
+below the lab, where the user can inspect messages, undo steps and try alternatives.
 """
 
 from __future__ import annotations
@@ -23,34 +22,36 @@ from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
 PAUSE = "settle 500ms"
-"""What happens before a command is repeated."""
+"""The step to take before retrying a command."""
 WITHOUT_CLUSTER = ("config", "explain")
-"""The one command of the demos that asks no cluster."""
+"""The only command in the demos that needs no cluster."""
 _NAMES = {"replicas": "n"}
 
 
 def run_of(scenario: Scenario) -> Run:
-    """A run on the cluster that a scenario wants, before its first step. Raises `ConfigError`."""
-    wanted, usual = (msgspec.to_builtins(one) for one in (scenario.cluster, ScenarioCluster()))
-    centers = scenario.cluster.dc
-    if any(len(name) > 1 for name in centers):
+    """Return a new run with the scenario's cluster settings, or raise `ConfigError`."""
+    settings, defaults = (
+        msgspec.to_builtins(item) for item in (scenario.cluster, ScenarioCluster())
+    )
+    dcs = scenario.cluster.dc
+    if any(len(name) > 1 for name in dcs):
         raise ConfigError(
             "the lab supports only single-letter data center names",
             hint="omit --lab to run the scenario on real nodes",
         )
-    words = [f"dc={''.join(name * count for name, count in centers.items())}"]
-    if not centers:
-        words = [f"nodes={wanted['nodes']}"]
-    for name, value in wanted.items():
+    assignments = [f"dc={''.join(name * count for name, count in dcs.items())}"]
+    if not dcs:
+        assignments = [f"nodes={settings['nodes']}"]
+    for name, value in settings.items():
         if isinstance(value, dict) and name != "dc":
-            words += [
-                f"{name}.{field}={one}"
-                for field, one in value.items()
-                if one != usual[name].get(field)
+            assignments += [
+                f"{name}.{field}={item}"
+                for field, item in value.items()
+                if item != defaults[name].get(field)
             ]
-        elif value != usual[name] and name not in ("nodes", "dc"):
-            words.append(f"{_NAMES.get(name, name)}={value}")
-    return Run(read_settings(words))
+        elif value != defaults[name] and name not in ("nodes", "dc"):
+            assignments.append(f"{_NAMES.get(name, name)}={value}")
+    return Run(read_settings(assignments))
 
 
 def runner_in(
@@ -59,22 +60,23 @@ def runner_in(
     audience: Audience,
     take: Callable[[str], Any] | None = None,
 ) -> Runner:
-    """Plays a scenario in a run. `take` takes a step, if the run is on a screen.
+    """Return a runner that executes a scenario in a lab run.
 
-    Raises `InvalidRequestError` if the scenario has a command that the lab lacks.
+    If a UI displays the run, pass its step function as `take`. Raise `InvalidRequestError` if the
+    scenario uses a command that the lab does not support.
     """
     take = take or run.take
-    shell = LabShell(run, take)
+    emulator = LabShell(run, take)
     commands = [step.arguments for step in scenario.steps if step.run]
-    lacking = shell.lacks(one[0] for one in commands if tuple(one[:2]) != WITHOUT_CLUSTER)
-    if lacking:
+    missing = emulator.lacks(argv[0] for argv in commands if tuple(argv[:2]) != WITHOUT_CLUSTER)
+    if missing:
         raise InvalidRequestError(
-            f"scenario {scenario.name!r} uses `kvctl {lacking[0]}`, which the lab does not support",
+            f"scenario {scenario.name!r} uses `kvctl {missing[0]}`, which the lab does not support",
             hint="omit --lab to run the scenario on real nodes",
         )
     return Runner(
         scenario,
-        partial(_execute, shell),
+        partial(_execute, emulator),
         audience,
         keys={key: key for key in scenario.keys},
         clock=lambda: run.cluster.time_s,
@@ -86,6 +88,6 @@ def runner_in(
 def _execute(shell: LabShell, arguments: Sequence[str], stdin: bytes) -> CommandResult:
     if tuple(arguments[:2]) == WITHOUT_CLUSTER:
         return run_here("", arguments, stdin)
-    outcome = shell(arguments, stdin)
-    stdout = outcome.stdout(as_json=wants_json(list(arguments)))
-    return CommandResult(outcome.code, stdout, outcome.stderr)
+    result = shell(arguments, stdin)
+    stdout = result.stdout(as_json=wants_json(list(arguments)))
+    return CommandResult(result.code, stdout, result.stderr)

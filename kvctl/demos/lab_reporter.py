@@ -1,4 +1,4 @@
-"""A play on the lab's screen: its reader turns the pages, and may take steps between them."""
+"""Scenario narration in the lab UI, where the user can take extra steps between pages."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ OPENS_S = 0.1
 
 
 def perform_on_lab(scenario: Scenario) -> Result:
-    """Tell a scenario there. Raises `KeyboardInterrupt` if it is left too early."""
+    """Run a scenario in the lab UI. Raise `KeyboardInterrupt` if the user quits early."""
     run, story = run_of(scenario), Story()
-    app, teller = LabApp(run, story=story), StoryTeller(story, scenario, pages={})
+    app, reporter = LabApp(run, story=story), StoryTeller(story, scenario, pages={})
 
     def take(line: str) -> None:
         while not app.is_open.wait(OPENS_S):
-            story.pause(0)  # ends the play if there is no screen
-        story.pause(0)  # or if the reader has left
+            story.pause(0)  # Abort the scenario if the UI failed to open.
+        story.pause(0)  # Abort the scenario if the user has quit.
         app.call_from_thread(app.take_step, line)
 
-    return play_beside(app, runner_in(run, scenario, teller, take), story, teller)
+    return play_beside(app, runner_in(run, scenario, reporter, take), story, reporter)

@@ -1,4 +1,4 @@
-"""The scenarios that are shipped: every file in `scenarios/`, by its name."""
+"""The bundled scenarios in `scenarios/`, looked up by name."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ COURSE = (
     *("clocks", "quorums", "partition", "strict-vs-sloppy", "handoff"),
     *("deletes", "merkle", "two-observers", "truncation", "grow", "replace", "data-centers"),
 )
-"""All of them in the order in which one explains the next."""
+"""All bundled scenarios in teaching order, so that each builds on the previous ones."""
 _FOLDER = Path(__file__).parent / "scenarios"
 
 
@@ -21,12 +21,12 @@ def scenario_names() -> list[str]:
 
 
 def shipped_scenario(name: str) -> Scenario:
-    """Load one. Raises `InvalidRequestError` if there is none of that name."""
+    """Load a bundled scenario. Raise `InvalidRequestError` if the name is unknown."""
     return parse_scenario(scenario_text(name), source=name, name=name)
 
 
 def scenario_text(name: str) -> str:
-    """The file as it is, to read or to change. Raises `InvalidRequestError`."""
+    """Return a bundled scenario's source. Raise `InvalidRequestError` if the name is unknown."""
     names = scenario_names()
     if name not in names:
         hint = did_you_mean(name, names) or f"choose one of: {', '.join(names)}"

@@ -1,4 +1,4 @@
-"""A whole performance: stage, runner, narrator; what `kvctl demo` and `kvctl run` both do."""
+"""Entry points for `kvctl demo` and `kvctl run`, which combine a fixture, runner and reporter."""
 
 from __future__ import annotations
 
@@ -26,31 +26,31 @@ def perform(
     start_timeout_s: float,
     on_dashboard: bool = False,
 ) -> Result:
-    """Play a scenario on the named cluster, or on one of its own; `on_dashboard` tells it there.
+    """Run a scenario on the named cluster, or on a temporary one if `cluster` is None.
 
-    Raises the errors of starting a cluster, and `KeyboardInterrupt`. In every case the cluster is
-    removed, or tidied up if it existed before.
+    Cluster startup errors and `KeyboardInterrupt` propagate. In every case, a temporary cluster is
+    removed and an existing one is cleaned up.
     """
-    chosen: AbstractContextManager[Stage] = (
+    fixture_context: AbstractContextManager[Stage] = (
         own_stage(scenario, timing, timeout_s=start_timeout_s)
         if cluster is None
         else nullcontext(standing_stage(scenario, cluster))
     )
-    with chosen as stage:
+    with fixture_context as fixture:
         if on_dashboard:
             from kvctl.demos.dashboard_reporter import perform_there  # noqa: PLC0415 - Textual takes half a second
 
-            return perform_there(scenario, out, stage)
-        runner = partial(Runner, scenario, partial(run_here, stage.cluster), keys=stage.keys)
+            return perform_there(scenario, out, fixture)
+        runner = partial(Runner, scenario, partial(run_here, fixture.cluster), keys=fixture.keys)
         return _tell(
-            scenario, runner, stage.sentences, out, by_step=by_step, tidies_up=stage.lives_on
+            scenario, runner, fixture.sentences, out, by_step=by_step, tidies_up=fixture.lives_on
         )
 
 
 def perform_in_lab(scenario: Scenario, out: Output) -> Result:
-    """Tell a scenario on the lab's screen, or without a terminal all at once.
+    """Run a scenario in the lab UI, or print its transcript if there is no terminal.
 
-    Raises `KeyboardInterrupt` if the screen is left too early.
+    Raise `KeyboardInterrupt` if the user quits the UI early.
     """
     from kvctl.demos.lab_backend import run_of, runner_in  # noqa: PLC0415 - loads the nodes' own code
 
@@ -59,8 +59,8 @@ def perform_in_lab(scenario: Scenario, out: Output) -> Result:
         from kvctl.demos.lab_reporter import perform_on_lab  # noqa: PLC0415 - Textual takes half a second
 
         return perform_on_lab(scenario)
-    place = ["Running in the lab, on a simulated cluster. Some commands show no output here."]
-    return _tell(scenario, partial(runner_in, run_of(scenario), scenario), place, out)
+    description = ["Running in the lab, on a simulated cluster. Some commands show no output here."]
+    return _tell(scenario, partial(runner_in, run_of(scenario), scenario), description, out)
 
 
 def _tell(
@@ -72,15 +72,16 @@ def _tell(
     by_step: bool = False,
     tidies_up: bool = False,
 ) -> Result:
-    """Play a scenario, and print its story. JSON has none, and `-q` leaves only the verdict.
+    """Run a scenario and print its transcript.
 
-    `stage`: sentences about the cluster. `tidies_up`: the cluster remains.
+    JSON output has no transcript, and `-q` prints only the verdict. Set `needs_cleanup` if the
+    cluster outlives the scenario.
     """
-    narrator = Narrator(out, by_step=by_step)
+    reporter = Narrator(out, by_step=by_step)
     is_silent = out.is_json or out.quiet
-    runner = runner_for(Audience() if is_silent else narrator)
+    runner = runner_for(Audience() if is_silent else reporter)
     if not is_silent:
-        narrator.opening(scenario, stage)
+        reporter.opening(scenario, stage)
     try:
         result = runner.play()
     finally:
@@ -88,6 +89,6 @@ def _tell(
             for problem in runner.tidy_up():
                 out.warn(problem)
     if not out.is_json:
-        by_hand = by_step or (out.is_terminal and sys.stdin.isatty())
-        narrator.closing(result, runner.conclusion(), scenario.quiz, by_hand=by_hand)
+        interactive = by_step or (out.is_terminal and sys.stdin.isatty())
+        reporter.closing(result, runner.conclusion(), scenario.quiz, by_hand=interactive)
     return result

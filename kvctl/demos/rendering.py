@@ -97,7 +97,7 @@ def _selected(document: Any, path: str) -> str:
 
 
 def brief(value: Any) -> str:
-    """A value on one line, cut where it is long."""
+    """Format a value on one line, truncating it if it is long."""
     return _cut(_written(value), VALUE_SHOWN_MAX)
 
 
@@ -108,20 +108,22 @@ def _cut(text: str, length: int) -> str:
 def _written(value: Any, *, within: bool = False) -> str:
     if isinstance(value, str):
         text = _cut(value, TEXT_SHOWN_MAX)
-        return f'"{text}"' if "," in text or not text else text  # one value, not a list
+        return (
+            f'"{text}"' if "," in text or not text else text
+        )  # Quotes distinguish it from a list.
     if isinstance(value, list):
         if _is_clock_entry(value):
             return f"{value[0]}:{value[1]}"
-        inner = ", ".join(_written(one, within=True) for one in value)
+        inner = ", ".join(_written(item, within=True) for item in value)
         return f"[{inner}]" if within or not value else inner
     if isinstance(value, dict):
-        inner = ", ".join(f"{key}: {_written(one, within=True)}" for key, one in value.items())
+        inner = ", ".join(f"{key}: {_written(item, within=True)}" for key, item in value.items())
         return f"{{{inner}}}"
     return f"{value:g}" if isinstance(value, float) else msgspec.json.encode(value).decode()
 
 
 def _is_clock_entry(value: list[Any]) -> bool:
-    """`["n1", 3]`, an entry of a version, written n1:3 as everywhere else."""
+    """Return True for a vector clock entry such as `["n1", 3]`, which is displayed as `n1:3`."""
     return (
         len(value) == 2
         and isinstance(value[0], str)

@@ -1,13 +1,13 @@
-"""Playing a scenario: one command after the other, up to a verdict.
+"""The scenario runner, which executes steps in order and reaches a verdict.
 
-    every check held, every requirement was met                    holds
-    a claim was refuted                                            no         (the play ends there)
-    a requirement was not met, a command could not be run, or
-    there was nothing to look at                                   undecided  (the play ends there)
+    every check passed and every requirement was met          holds
+    a check failed                                            no         (stops the run)
+    a requirement was not met, a command could not run,
+    or a selected value was missing                           undecided  (stops the run)
 
-Undecided is a verdict of its own, because some plays prove nothing: a partition that stopped no
-message, a read that found nothing. A step with `within` repeats its command until all checks hold,
-and fails after that time.
+`undecided` is a separate verdict because some runs prove nothing, such as one in which a partition
+dropped no messages or a read found no value. A step with `within` retries its command until all of
+its checks pass, and fails when that time is up.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ from kvctl.text.escaping import command
 
 REPEAT_PAUSE_S = 0.1
 NOT_RUN = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, ExitCode.TIMED_OUT)
-"""Exit codes that say nothing about the store: the command was wrong, or could not run."""
+"""Exit codes that reveal nothing about the store, because the command was invalid or did not run.
+"""
 READING_COMMANDS = ("get", "scan", "dump", "conflicts")
 _EXIT_LABELS: dict[int, str] = {
     ExitCode.DONE: "success",
@@ -63,13 +64,13 @@ class Result(msgspec.Struct, frozen=True):
 
 
 class Audience:
-    """Is told of everything that happens in a play, in order. This one says nothing."""
+    """A receiver of a scenario's progress events. This base class ignores them all."""
 
     def on_step(self, number: int, total: int, words: str) -> None:
-        """A step begins; may take its time."""
+        """Report the start of a step. An implementation may block to wait for the user."""
 
     def on_command(self, line: str, waits_s: float) -> None:
-        """A command is about to run; it is repeated for `waits_s` seconds at most."""
+        """Report a command that is about to run and may be retried for up to `waits_s` seconds."""
 
     def on_output(self, lines: Sequence[str]) -> None:
         """Show lines that the command printed on its last attempt."""
@@ -78,7 +79,7 @@ class Audience:
         """Show commentary on the command, marked so that it cannot be mistaken for output."""
 
     def on_result(self, result: CheckResult) -> None:
-        """Something was checked."""
+        """Report the result of a check."""
 
 
 class _Look(NamedTuple):
@@ -94,7 +95,7 @@ class _Look(NamedTuple):
 
 
 class Runner:
-    """Plays one scenario, once."""
+    """A single-use executor of one scenario."""
 
     def __init__(
         self,
@@ -107,8 +108,10 @@ class Runner:
         pause: Callable[[float], None] = time.sleep,
         simulated: bool = False,
     ) -> None:
-        """`keys`: what the scenario's key names stand for. `clock` in monotonic seconds; `pause`
-        waits that many before a command is repeated. `simulated`: the lab runs the commands.
+        """Create a runner.
+
+        `keys` maps the scenario's key variables to actual keys. `clock` returns monotonic seconds,
+        and `pause` sleeps between retries. Set `simulated` if the lab executes the commands.
         """
         self._scenario = scenario
         self._execute = execute
@@ -122,12 +125,12 @@ class Runner:
         """The command line and standard input of each step that passed."""
 
     def play(self) -> Result:
-        """From the first step to the verdict. Raises `KeyboardInterrupt`."""
+        """Execute steps until one fails, and return the result. `KeyboardInterrupt` propagates."""
         began_s = self._clock()
         steps = self._scenario.steps
-        played = 0
+        steps_run = 0
         for number, step in enumerate(steps, start=1):
-            played = number
+            steps_run = number
             self._audience.on_step(number, len(steps), self._variables.fill(step.say))
             if step.run and not self._play_step(number, step):
                 break
@@ -136,21 +139,21 @@ class Runner:
             scenario=self._scenario.name,
             verdict=verdict,
             reason=reason,
-            steps=played,
+            steps=steps_run,
             checks=self._results,
             seconds=round(self._clock() - began_s, 3),
         )
 
     def conclusion(self) -> str:
-        """What follows from the play that is over, with its variables; "" unless it holds."""
+        """Return the conclusion with its variables expanded, or "" if the scenario did not pass."""
         holds = self._verdict()[0] is Verdict.HOLDS
         return self._variables.fill(self._scenario.conclusion) if holds else ""
 
     def tidy_up(self) -> list[str]:
-        """Run the `[[finally]]` steps. Returns a sentence for each that failed.
+        """Run the `[[finally]]` steps, and return a message for each one that failed.
 
-        A step is left out if a variable in it was never set, because then there is nothing to undo,
-        or if the play has already run the same command with the same input.
+        Skip a step that uses an unset variable, since there is then nothing to undo. Also skip a
+        step whose command the scenario has already run with the same input.
         """
         problems = []
         for step in self._scenario.finally_:
@@ -167,38 +170,38 @@ class Runner:
             self._audience.on_command(line, 0.0)
             if stdin:
                 self._audience.on_notes([input_note(stdin)])
-            outcome = self._execute(arguments, stdin)
-            self._show(outcome, arguments, None)
-            if outcome.code != (step.exit or ExitCode.DONE):
-                problems.append(f"cleanup command `{line}` exited with code {outcome.code}")
+            result = self._execute(arguments, stdin)
+            self._show(result, arguments, None)
+            if result.code != (step.exit or ExitCode.DONE):
+                problems.append(f"cleanup command `{line}` exited with code {result.code}")
         return problems
 
     def _input_of(self, step: Step) -> bytes:
         return b"" if step.input is None else step.input.render(self._variables)
 
     def _play_step(self, number: int, step: Step) -> bool:
-        """Run a step's command until all checks hold; False if the play ends here."""
+        """Run a step's command, retrying if allowed. Return True if all of its checks passed."""
         arguments = [self._variables.fill(word) for word in step.arguments]
         line = command("kvctl", *arguments)
         self._audience.on_command(line, step.within_s)
         stdin = self._input_of(step)
         if stdin:
             self._audience.on_notes([input_note(stdin)])
-        look = self._look(number, step, arguments, stdin)
+        attempt = self._look(number, step, arguments, stdin)
         deadline_s = self._clock() + step.within_s
-        while not look.is_as_wanted and self._clock() < deadline_s:
+        while not attempt.is_as_wanted and self._clock() < deadline_s:
             self._pause(REPEAT_PAUSE_S)
-            look = self._look(number, step, arguments, stdin)
-        show = None if step.show is None else [self._variables.fill(one) for one in step.show]
-        self._show(look.outcome, arguments, show)
-        self._variables.update(look.names)
-        shown = [one for one in look.results if one.claim != _ran(arguments)]
-        for result in shown if look.is_as_wanted else look.results:
+            attempt = self._look(number, step, arguments, stdin)
+        show = None if step.show is None else [self._variables.fill(item) for item in step.show]
+        self._show(attempt.outcome, arguments, show)
+        self._variables.update(attempt.names)
+        explicit = [item for item in attempt.results if item.claim != _ran(arguments)]
+        for result in explicit if attempt.is_as_wanted else attempt.results:
             self._results.append(result)
             self._audience.on_result(result)
-        if look.is_as_wanted:
+        if attempt.is_as_wanted:
             self._done.add((line, stdin))
-        return look.is_as_wanted
+        return attempt.is_as_wanted
 
     def _show(
         self, outcome: CommandResult, arguments: Sequence[str], show: Sequence[str] | None
@@ -212,25 +215,25 @@ class Runner:
         outcome = self._execute(arguments, stdin)
         document = outcome.document(arguments)
         results = [_judge_exit(number, step, arguments, outcome)]
-        names: dict[str, Any] = {}
+        bindings: dict[str, Any] = {}
         if results[0].verdict is not Verdict.HOLDS:
-            return _Look(outcome, results, names)
-        for name, selection in step.let.items():
+            return _Look(outcome, results, bindings)
+        for name, selector in step.let.items():
             try:
-                names[name] = select(document, self._variables.fill(selection))
+                bindings[name] = select(document, self._variables.fill(selector))
             except NothingThereError as error:
                 reason = f"cannot set variable {name!r}: {error.message}"
                 results.append(
                     CheckResult(number, _ran(arguments), Verdict.UNDECIDED, None, reason)
                 )
-                return _Look(outcome, results, names)
-        variables = Variables(self._variables | names)
+                return _Look(outcome, results, bindings)
+        variables = Variables(self._variables | bindings)
         for check in step.require:
             results.append(judge(check, document, variables, step=number, refutes=False))
         if all(result.verdict is Verdict.HOLDS for result in results):
             for check in step.check:
                 results.append(judge(check, document, variables, step=number, refutes=True))
-        return _Look(outcome, results, names)
+        return _Look(outcome, results, bindings)
 
     def _verdict(self) -> tuple[Verdict, str]:
         for verdict in (Verdict.NO, Verdict.UNDECIDED):
@@ -250,29 +253,29 @@ def check_label(result: CheckResult) -> str:
 
 
 def explained(result: CheckResult) -> str:
-    """What was expected, and what was found instead."""
+    """Describe the expected and actual values of a check that did not pass."""
     return result.problem + ("" if result.found is None else f", got {brief(result.found)}")
 
 
 def _ran(arguments: Sequence[str]) -> str:
-    """The claim about a command whose step says nothing about its exit code."""
+    """Return the text of the assertion implied by a step without `exit`: the command succeeds."""
     return f"`{command('kvctl', *arguments[:2])}` succeeds"
 
 
 def _judge_exit(
     number: int, step: Step, arguments: Sequence[str], outcome: CommandResult
 ) -> CheckResult:
-    """Whether the exit code is the one in the scenario; if there is none, whether it is 0."""
-    wanted = ExitCode.DONE if step.exit is None else step.exit
+    """Compare a command's exit code with the step's `exit`, which defaults to 0."""
+    expected = ExitCode.DONE if step.exit is None else step.exit
     claim = _ran(arguments)
     if step.exit is not None:
-        claim = f"`{arguments[0]}` exits with code {_labeled(wanted, arguments)}"
-    if outcome.code == wanted:
+        claim = f"`{arguments[0]}` exits with code {_labeled(expected, arguments)}"
+    if outcome.code == expected:
         return CheckResult(number, claim, Verdict.HOLDS, outcome.code)
-    read_nothing = arguments[0] in READING_COMMANDS and outcome.code == ExitCode.UNAVAILABLE
-    says_nothing = step.exit is None or outcome.code in NOT_RUN or read_nothing
-    problem = f"expected exit code {int(wanted)}, got {_labeled(outcome.code, arguments)}"
-    verdict = Verdict.UNDECIDED if says_nothing else Verdict.NO
+    is_unavailable_read = arguments[0] in READING_COMMANDS and outcome.code == ExitCode.UNAVAILABLE
+    is_inconclusive = step.exit is None or outcome.code in NOT_RUN or is_unavailable_read
+    problem = f"expected exit code {int(expected)}, got {_labeled(outcome.code, arguments)}"
+    verdict = Verdict.UNDECIDED if is_inconclusive else Verdict.NO
     return CheckResult(number, claim, verdict, None, problem)
 
 

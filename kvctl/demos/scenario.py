@@ -1,26 +1,26 @@
-"""A scenario file: its fields, and the errors in it, each with its step and line.
+"""The scenario file format, and validation that reports errors by step and line.
 
-    title = "Both sides of a cut network take writes"
-    summary = "one line for the list"
-    keys = ["cart"]                      # $cart: a key nobody else uses
+    title = "Both sides of a network partition accept writes"
+    summary = "one line for the list of demos"
+    keys = ["cart"]                      # $cart expands to an unused key
 
-    [cluster]                            # what it is played on; all of it optional
+    [cluster]                            # the required cluster; all fields are optional
     nodes = 5
     mode = "sloppy"
 
     [[step]]
-    say = "Who owns the key?"
+    say = "Find the key's replicas."
     run = "kvctl where $cart -o json"
-    let = { a = "primaries[0]" }         # from here on $a is the first owner
+    let = { a = "primaries[0]" }         # sets $a to the first primary replica
 
     [[step]]
     run = "kvctl faults -o json"
-    within = "10s"                       # repeated until the checks hold, for 10 seconds at most
-    require = [{ claim = "the cut hit messages", value = "sum(faults[*].hits)", at_least = 1 }]
+    within = "10s"                       # retry until the checks pass, for up to 10 seconds
+    require = [{ claim = "messages were lost", value = "sum(faults[*].hits)", at_least = 1 }]
 
-The module `check` explains `check` and `require`, `selection` explains `value`. `exit` is a claim
-about the exit code. Without it, any code but 0 means that the scenario could not be played.
-`[[finally]]` steps undo changes to a cluster that existed before.
+See `assertions` for `check` and `require`, and `selectors` for `value`. `exit` asserts the exit
+code; without it, a nonzero code makes the scenario undecided. `[[finally]]` steps undo changes to
+an existing cluster.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ SCENARIO_BYTES_MAX = 1024 * 1024
 LINES_MAX = 100_000
 COUNTER = "n"
 REFUSED_COMMANDS = ("up", "down", "demo", "run", "dashboard", "autoscale")
-"""Commands that start or stop a cluster, play another scenario, or do not end."""
+"""Commands that start or stop a cluster, run another scenario, or never exit."""
 ENDLESS_OPTIONS = ("-f", "--follow", "--watch")
 
 _HEADER = re.compile(r"^[ \t]*\[\[[ \t]*(step|finally)[ \t]*\]\]", re.MULTILINE)
@@ -103,27 +103,27 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def arguments(self) -> list[str]:
-        """The command line after `kvctl`, variables and all. Raises `ConfigError`."""
+        """The unexpanded arguments after `kvctl`. Raises `ConfigError` if `run` is invalid."""
         try:
-            words = shlex.split(self.run)
+            tokens = shlex.split(self.run)
         except ValueError as error:
             raise ConfigError(
                 f"cannot parse command {self.run!r}: {_lowered(str(error))}"
             ) from error
-        if words[:1] != ["kvctl"] or len(words) < 2:
+        if tokens[:1] != ["kvctl"] or len(tokens) < 2:
             raise ConfigError(
                 f"{self.run!r} is not a kvctl command",
                 hint="write the full command, such as `kvctl get $cart`",
             )
-        return words[1:]
+        return tokens[1:]
 
     @property
     def within_s(self) -> float:
-        """How long the command may be repeated until all checks hold; 0: it runs once."""
+        """The retry period in seconds, or 0 if the command runs only once."""
         return parse_duration(self.within, option="within") if self.within else 0.0
 
     def validate(self, known: set[str]) -> None:
-        """Check one step, given the variables that are `known`; adds its own. `ConfigError`."""
+        """Add the step's variables to `known`, or raise `ConfigError` if the step is invalid."""
         if not self.run:
             if not self.say:
                 raise ConfigError("a step must have `say` or `run`")
@@ -135,20 +135,24 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             _check_command(self.arguments)
         checks = (*self.check, *self.require)
         _check_names((self.say, self.run), known)
-        later = [*self.let.values(), *(self.show or ()), *chain(*(one.texts() for one in checks))]
-        _check_names(later, known | self.let.keys())
-        for name, selection in self.let.items():
+        templates = [
+            *self.let.values(),
+            *(self.show or ()),
+            *chain(*(check.texts() for check in checks)),
+        ]
+        _check_names(templates, known | self.let.keys())
+        for name, selector in self.let.items():
             _check_name(name, "variable")
-            check_selection(selection.replace("$", ""))
-        for selection in self.show or ():
-            check_selection(selection.replace("$", ""))
+            check_selection(selector.replace("$", ""))
+        for selector in self.show or ():
+            check_selection(selector.replace("$", ""))
         for check in checks:
             check.validate()
         if self.input is not None:
             _check_names((self.input.line,), known | {COUNTER})
             if not 1 <= self.input.count <= LINES_MAX:
                 raise ConfigError(f"`input.count` must be between 1 and {LINES_MAX}")
-        assert self.within_s >= 0  # parses it
+        assert self.within_s >= 0  # Accessing the property validates the duration.
         known.update(self.let)
 
 
@@ -183,19 +187,19 @@ class ScenarioCluster(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Anti-entropy repair and tombstone GC settings."""
 
     def to_config(self) -> ClusterConfig:
-        """The configuration of a cluster made for it. Raises `ConfigError`."""
-        given = msgspec.structs.asdict(self)
-        sections = {name: given.pop(name) for name in ("storage", "limits", "timing", "repair")}
-        if self.dc:  # data centers say how many nodes there are, and how many make a quorum
-            given.update(nodes=None, replicas=None, r=None, w=None)
-        config, _ = new_config("", UpOptions(**given))
+        """Return the configuration for a temporary cluster, or raise `ConfigError`."""
+        options = msgspec.structs.asdict(self)
+        sections = {name: options.pop(name) for name in ("storage", "limits", "timing", "repair")}
+        if self.dc:  # The data centers determine the node count and the quorums.
+            options.update(nodes=None, replicas=None, r=None, w=None)
+        config, _ = new_config("", UpOptions(**options))
         config = msgspec.structs.replace(config, **sections)
         config.validate()
         return config
 
 
 class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A question to the reader at the end of the play, with its answer."""
+    """A review question and its answer, shown after the conclusion."""
 
     ask: str
     answer: str
@@ -229,7 +233,7 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def parse_scenario(text: str, *, source: str, name: str = "") -> Scenario:
-    """Decode and validate a scenario; `source` names it in errors (`ScenarioError`)."""
+    """Decode and validate a scenario. Raise `ScenarioError`, naming `source`, if it is invalid."""
     try:
         scenario = read_toml(text.encode(), Scenario)
     except UNREADABLE as error:
@@ -257,7 +261,7 @@ def parse_scenario(text: str, *, source: str, name: str = "") -> Scenario:
 
 
 def load_scenario(path: Path) -> Scenario:
-    """Read a scenario file. Raises `ScenarioError`."""
+    """Load a scenario file. Raise `ScenarioError` if it is unreadable or invalid."""
     try:
         with path.open("rb") as file:
             data = file.read(SCENARIO_BYTES_MAX + 1)
@@ -280,13 +284,15 @@ def load_scenario(path: Path) -> Scenario:
 def _check_steps(
     section: str, steps: list[Step], text: str, source: str, check: Callable[[Step], None]
 ) -> None:
-    """Raises `ScenarioError` with the place of the first step that `check` refuses."""
+    """Apply `check` to every step, and raise the first error as a located `ScenarioError`."""
     for index, step in enumerate(steps):
         try:
             check(step)
         except StoreError as error:
-            place = _place(section, index, text)
-            raise ScenarioError(f"{source}, {place}: {error.message}", hint=error.hint) from error
+            location = _place(section, index, text)
+            raise ScenarioError(
+                f"{source}, {location}: {error.message}", hint=error.hint
+            ) from error
 
 
 def _check_command(arguments: list[str]) -> None:
@@ -318,7 +324,7 @@ def _check_command(arguments: list[str]) -> None:
 
 
 def _check_options(step: Step) -> None:
-    """Raises `InvalidRequestError` for an option that the command does not have."""
+    """Raise `InvalidRequestError` if the step uses an option that its command does not accept."""
     check_options(step.arguments if step.run else ["version"])
 
 
@@ -345,14 +351,14 @@ def _all_names(scenario: Scenario) -> set[str]:
 
 
 def _located(message: str, text: str, source: str) -> str:
-    """msgspec's error message, with the step and line in place of its path."""
-    place = _PLACE.search(message)
-    if place is None:
+    """Rewrite a msgspec error message to give the step and line instead of a JSON path."""
+    match = _PLACE.search(message)
+    if match is None:
         return f"{source}: {_lowered(plain_reason(message))}"
-    where = _place(place[1], int(place[2]), text)
-    field = place[3].lstrip(".")
-    sentence = _lowered(plain_reason(message[: place.start()]))
-    return f"{source}, {where}: {f'{field}: ' if field else ''}{sentence}"
+    location = _place(match[1], int(match[2]), text)
+    field = match[3].lstrip(".")
+    sentence = _lowered(plain_reason(message[: match.start()]))
+    return f"{source}, {location}: {f'{field}: ' if field else ''}{sentence}"
 
 
 def _lowered(sentence: str) -> str:
@@ -361,7 +367,7 @@ def _lowered(sentence: str) -> str:
 
 def _place(section: str, index: int, text: str) -> str:
     headers = [match for match in _HEADER.finditer(text) if match[1] == section]
-    where = f"{section} {index + 1}"
+    location = f"{section} {index + 1}"
     if index < len(headers):
-        where += f" (line {text.count(chr(10), 0, headers[index].start()) + 1})"
-    return where
+        location += f" (line {text.count(chr(10), 0, headers[index].start()) + 1})"
+    return location

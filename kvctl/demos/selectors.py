@@ -1,17 +1,17 @@
-"""Selecting values from a command's output: the syntax of `value = "..."`.
+"""Selectors, which extract values from a command's output: the syntax of `value = "..."`.
 
     siblings[*].value           the value of every sibling, as a list
-    pairs[0].state              of the first pair
-    nodes[id=n3].state          of the one whose id is n3
-    sum(faults[*].hits)         also count(...) and max(...), of a list
-    [*].key                     when the output is a list itself (JSON Lines)
+    pairs[0].state              the state of the first pair
+    nodes[id=n3].state          the state of the node whose id is n3
+    sum(faults[*].hits)         an aggregate of a list; also count(...) and max(...)
+    [*].key                     for output that is itself a list (JSON Lines)
 
-A missing field, or a filter without a match, raises `NothingThereError`: it does not count as
-false. Only a list made by `[*]` may be empty.
+A missing field or a filter without a match raises `NothingThereError` instead of evaluating to
+false. Only a list produced by `[*]` may be empty.
 
-JMESPath is the common language for this, and its paths look similar. But it returns null for a
-missing field, and its `[*]` leaves missing fields out. A scenario could not tell "no" from "not
-there", and would prove or refute claims that are undecided.
+JMESPath is the usual language for this purpose and has similar paths, but it returns null for a
+missing field and its `[*]` skips missing fields. A scenario could not distinguish "false" from
+"absent", and would pass or fail checks that should be undecided.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ _STEP = re.compile(
 
 
 class SelectionSyntaxError(StoreError):
-    """The text is not a selection."""
+    """A selector is malformed."""
 
     kind = "usage"
 
 
 class NothingThereError(StoreError):
-    """The output has no such value."""
+    """The selected value is missing from the output or has the wrong type."""
 
     kind = "undecided"
 
@@ -61,14 +61,18 @@ _FUNCTIONS: dict[str, Callable[[list[Any]], Any]] = {"count": len, "sum": _total
 
 
 def check_selection(text: str) -> None:
-    """Raises `SelectionSyntaxError` unless the text is a selection."""
+    """Raise `SelectionSyntaxError` if `text` is not a valid selector."""
     _parse(text)
 
 
 def select(document: Any, text: str) -> Any:
-    """The value that `text` names. Raises `NothingThereError`, `SelectionSyntaxError`."""
-    function, steps = _parse(text)
-    value = _follow(document, steps)
+    """Return the value that the selector `text` picks from `document`.
+
+    Raise `NothingThereError` if the value is missing, or `SelectionSyntaxError` if the selector is
+    malformed.
+    """
+    function, segments = _parse(text)
+    value = _follow(document, segments)
     if function is None:
         return value
     if not isinstance(value, list):
@@ -88,29 +92,29 @@ def _parse(text: str) -> tuple[Callable[[list[Any]], Any] | None, list[re.Match[
                 hint=f"use one of: {', '.join(_FUNCTIONS)}",
             )
         path = call["path"].strip()
-    steps: list[re.Match[str]] = []
-    place = 0
-    while place < len(path):
-        step = _STEP.match(path, place)
-        if step is None:
+    segments: list[re.Match[str]] = []
+    offset = 0
+    while offset < len(path):
+        segment = _STEP.match(path, offset)
+        if segment is None:
             raise SelectionSyntaxError(
-                f"invalid selector {text!r}: syntax error at {path[place:]!r}",
+                f"invalid selector {text!r}: syntax error at {path[offset:]!r}",
                 hint="use a path such as `siblings[*].value` or `sum(faults[*].hits)`",
             )
-        steps.append(step)
-        place = step.end()
-    if not steps:
+        segments.append(segment)
+        offset = segment.end()
+    if not segments:
         raise SelectionSyntaxError("empty selector", hint="use a path such as `siblings[*].value`")
-    return function, steps
+    return function, segments
 
 
 def _follow(value: Any, steps: list[re.Match[str]]) -> Any:
-    for place, step in enumerate(steps):
-        if step["index"] == "*":
+    for index, segment in enumerate(steps):
+        if segment["index"] == "*":
             if not isinstance(value, list):
                 raise NothingThereError(f"[*] expects a list, got {value!r}")
-            return [_follow(one, steps[place + 1 :]) for one in value]
-        value = _take(value, step)
+            return [_follow(item, steps[index + 1 :]) for item in value]
+        value = _take(value, segment)
     return value
 
 
@@ -128,7 +132,7 @@ def _take(value: Any, step: re.Match[str]) -> Any:
                 f"index {index} is out of range for a list of length {len(value)}"
             )
         return value[index]
-    for one in value:
-        if isinstance(one, dict) and str(one.get(step["field"])) == step["wanted"]:
-            return one
+    for item in value:
+        if isinstance(item, dict) and str(item.get(step["field"])) == step["wanted"]:
+            return item
     raise NothingThereError(f"no list element has {step['field']}={step['wanted']}")

@@ -1,8 +1,8 @@
-"""The variables of a scenario: its keys, and values from the output of its commands.
+"""Scenario variables, which hold keys and values captured from command output.
 
-`$owner` stands for a value in a command, a check or an explanation; `$$` is a dollar sign. A text
-that is only one variable becomes the value itself, which may be a list or a number. Within other
-text, the value is written as text.
+`$name` expands in commands, checks and narration, and `$$` is a literal dollar sign. A string that
+consists of a single variable evaluates to the value itself, which can be a list or a number. A
+variable inside a longer string is converted to text.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ NAME = re.compile(r"[a-z][a-z0-9_]*\Z")
 
 
 def names_in(text: str) -> list[str]:
-    """The variables that a text mentions. Raises `ConfigError` for a dollar that starts none."""
+    """Return the variables that `text` references. Raise `ConfigError` for a stray `$`."""
     names = []
     for match in VARIABLE.finditer(text):
         if match["wrong"] is not None:
@@ -31,16 +31,16 @@ def names_in(text: str) -> list[str]:
 
 
 class Variables(dict[str, Any]):
-    """Names and their values, while a scenario is played."""
+    """The variable bindings of a running scenario."""
 
     def fill(self, text: str) -> str:
-        """The text with every variable written out."""
+        """Return `text` with every variable replaced by its value."""
         return VARIABLE.sub(self._written, text)
 
     def fill_all(self, value: Any) -> Any:
-        """The same for all texts in a list; a text that is one variable becomes its value."""
+        """Expand variables in a string or list. A string that is one variable becomes its value."""
         if isinstance(value, list):
-            return [self.fill_all(one) for one in value]
+            return [self.fill_all(item) for item in value]
         if not isinstance(value, str):
             return value
         match = VARIABLE.fullmatch(value)
@@ -53,5 +53,5 @@ class Variables(dict[str, Any]):
             return "$"
         value = self[match["name"]]
         if isinstance(value, list):
-            return ",".join(str(one) for one in value)
+            return ",".join(str(item) for item in value)
         return str(value)
