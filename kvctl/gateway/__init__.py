@@ -1,17 +1,19 @@
-"""A gateway for Redis clients: redis-cli, redis-py and others work with the cluster.
+"""A gateway that lets Redis clients, such as redis-cli and redis-py, use the cluster.
 
-The way of one `SET`:
+The path of a `SET` command:
 
-1. `server` reads bytes from a connection; `resp_parser` finds the commands in them.
-2. `dispatch` looks the command up, or refuses it with a reason. `session` reserves the place of
-   its answer.
-3. `key_commands` gives the operation to `key_queue`, which keeps the order for each key and makes
-   as few requests as that allows. They are sent together, through `kvctl.client.batch`.
-4. The answer arrives; `replies` encodes it, and it is sent after the answers before it.
+1. `server` reads bytes from a connection, and `resp_parser` splits them into commands.
+2. `dispatch` looks up the command or rejects it with a reason. `session` reserves a slot for the
+   reply.
+3. `key_commands` passes the operation to `key_scheduler`, which preserves per-key order and
+   coalesces operations into as few requests as possible. `kvctl.client.batch` sends the requests.
+4. When the response arrives, `resp_encoder` encodes the reply, which is sent after all earlier
+   replies.
 
-`listing_commands` lists keys, and `connection_commands` answers questions about the connection and
-the server. All commands use the `store`.
+`scan_commands` lists keys, and `connection_commands` handles connection and server commands. All
+commands share the state in `context`.
 
-`server` is the process, too, and `settings` are its settings; `kvctl.cluster.lifecycle.sidecars`
-starts and ends it. This package is loaded only if a cluster has a gateway.
+`server` also contains the process's main loop, and `settings` holds its configuration.
+`kvctl.cluster.lifecycle.sidecars` starts and stops the process. This package is imported only if a
+cluster has a gateway.
 """

@@ -1,4 +1,4 @@
-"""Commands about the connection and the server."""
+"""Connection and server commands, such as PING, AUTH, HELLO, CLIENT, INFO and CONFIG."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from kvctl.gateway.session import CONNECTIONS_MAX, Answer, Session
 from kvctl.gateway.settings import HOST
 
 REDIS_VERSION: Final = "7.2.0"
-"""Clients choose their commands by this version."""
+"""The advertised Redis version, which clients use to decide which commands to send."""
 _WRONG = "invalid username-password pair or user is disabled."
 _NO_PASSWORD = (
     "AUTH <password> called without any password configured for the default user. "
     "Are you sure your configuration is correct?"
 )
-"""The words of Redis: by them ioredis knows that it can go on, and redis-py what went wrong."""
+"""Redis's exact wording, which ioredis matches to continue and redis-py to classify the error."""
 
 
 def _ping(store: Store, answer: Answer, arguments: list[bytes]) -> None:
@@ -54,33 +54,36 @@ def _auth(store: Store, answer: Answer, arguments: list[bytes]) -> None:
 
 
 def _log_in(store: Store, session: Session, words: list[bytes]) -> bool:
-    """[user, password] or [password]. The only user is `default`; without a password anybody is."""
+    """Check `[user, password]` or `[password]`, and return True on success.
+
+    The only user is `default`. If the gateway has no password, any credentials are accepted.
+    """
     if not store.password:
         return True
     user, password = words if len(words) == 2 else (b"default", words[0])
-    right = hmac.compare_digest(password, store.password) and user == b"default"
-    if right:
+    is_valid = hmac.compare_digest(password, store.password) and user == b"default"
+    if is_valid:
         session.admit(authenticated=True)
-    return right
+    return is_valid
 
 
 def _hello(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    """`HELLO [2|3 [AUTH user password] [SETNAME name]]`."""
+    """Handle `HELLO [2|3 [AUTH user password] [SETNAME name]]`."""
     session = answer.session
-    words = arguments[2:]
+    options = arguments[2:]
     if len(arguments) > 1 and arguments[1] not in (b"2", b"3"):
         answer.refuse("unsupported protocol version", "NOPROTO")
         return
-    while words:
-        option = words[0].upper()
-        if option == b"AUTH" and len(words) >= 3:
-            if not _log_in(store, session, words[1:3]):
+    while options:
+        option = options[0].upper()
+        if option == b"AUTH" and len(options) >= 3:
+            if not _log_in(store, session, options[1:3]):
                 answer.refuse(_WRONG, "WRONGPASS")
                 return
-            words = words[3:]
-        elif option == b"SETNAME" and len(words) >= 2:
-            session.name = words[1]
-            words = words[2:]
+            options = options[3:]
+        elif option == b"SETNAME" and len(options) >= 2:
+            session.name = options[1]
+            options = options[2:]
         else:
             answer.refuse("syntax error in HELLO")
             return
@@ -105,7 +108,7 @@ def _hello(store: Store, answer: Answer, arguments: list[bytes]) -> None:
 
 
 def _reset(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    """As a new connection. Pools do it before they lend one again."""
+    """Restore the connection's initial state. Pools send RESET before reusing a connection."""
     if answer.session.multi is not None:
         answer.session.multi.tell()
     answer.session.reset()
@@ -137,21 +140,25 @@ def _client(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     elif action == b"INFO":
         answer.say(_client_line(store, session))
     elif action == b"LIST":
-        answer.say("".join(_client_line(store, one) for one in _listed(store, arguments[2:])))
+        answer.say("".join(_client_line(store, listed) for listed in _listed(store, arguments[2:])))
     else:
         answer.refuse("CLIENT supports only SETNAME, GETNAME, SETINFO, ID, INFO and LIST")
 
 
 def _listed(store: Store, words: list[bytes]) -> list[Session]:
-    """`[ID id ...]` or `[TYPE type]`; the type of every client is `normal`."""
+    """Apply a CLIENT LIST filter, `ID id ...` or `TYPE type`. All clients have type `normal`."""
     sessions = list(store.sessions.values())
     if words and words[0].upper() == b"ID":
-        return [one for one in sessions if b"%d" % one.number in words[1:]]
+        return [session for session in sessions if b"%d" % session.number in words[1:]]
     return [] if words[1:] and words[1].lower() != b"normal" else sessions
 
 
 def _client_line(store: Store, session: Session) -> str:
-    """Has all fields that older versions of redis-py look for: they fail where one is missing."""
+    """Format a line for CLIENT INFO or CLIENT LIST.
+
+    It includes every field that older versions of redis-py expect, because they fail if one is
+    missing.
+    """
     now = monotonic()
     fields = {
         "id": session.number,
@@ -175,20 +182,20 @@ def _client_line(store: Store, session: Session) -> str:
 
 
 def _text(word: bytes) -> str:
-    """A value without spaces, for a line of fields."""
+    """Decode a value and replace whitespace with underscores for use in a `name=value` list."""
     return "_".join(word.decode("utf-8", "replace").split())
 
 
 def _command(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    """redis-cli and other clients use it to learn which arguments are keys."""
+    """Handle COMMAND, which redis-cli and other clients use to learn which arguments are keys."""
     action = arguments[1].upper() if len(arguments) > 1 else b"INFO"
-    chosen = [name.upper() for name in arguments[2:]] or list(store.table)
+    names = [name.upper() for name in arguments[2:]] or list(store.table)
     if action == b"COUNT":
         answer.say(len(store.table))
     elif action == b"LIST":
         answer.say([name.lower() for name in store.table])
     elif action == b"INFO":
-        answer.say([_described(name, store.table.get(name)) for name in chosen])
+        answer.say([_described(name, store.table.get(name)) for name in names])
     elif action == b"DOCS":
         answer.say({})
     else:
@@ -200,7 +207,7 @@ def _described(name: bytes, command: Command | None) -> Value:
         return None
     flags: list[Value] = ["write" if command.writes else "readonly"]
     categories: list[Value] = ["@write" if command.writes else "@read"]
-    # Redis 7 adds tips, specifications of keys, and subcommands; clients of protocol 3 index them.
+    # Redis 7 appends tips, key specifications and subcommands, which RESP3 clients index into.
     return [name.lower(), command.arity, flags, *command.keys, categories, [], [], []]
 
 
@@ -227,17 +234,17 @@ def _info(store: Store, answer: Answer, arguments: list[bytes]) -> None:
         "Replication": {"role": "master", "connected_slaves": 0},
         "Cluster": {"cluster_enabled": 0},
     }
-    wanted = {word.decode("ascii", "replace").lower() for word in arguments[1:]}
-    everything = not wanted or wanted & {"all", "default", "everything"}
+    requested = {argument.decode("ascii", "replace").lower() for argument in arguments[1:]}
+    everything = not requested or requested & {"all", "default", "everything"}
     lines = []
     for title, fields in sections.items():
-        if everything or title.lower() in wanted:
+        if everything or title.lower() in requested:
             lines += [f"# {title}", *(f"{name}:{value}" for name, value in fields.items()), ""]
     answer.say("\r\n".join(lines))
 
 
 def _config(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    """`CONFIG GET`, for the settings of Redis that clients read."""
+    """Handle `CONFIG GET` for the Redis settings that clients commonly read."""
     if arguments[1].upper() != b"GET" or len(arguments) < 3:
         answer.refuse(
             "CONFIG supports only GET <pattern>; use `kvctl config set NAME=VALUE` to change "
@@ -278,4 +285,4 @@ CONNECTION_COMMANDS = {
     b"CONFIG": Command(_config, -2),
 }
 FOR_STRANGERS: Final = (b"AUTH", b"HELLO", b"QUIT", b"RESET")
-"""Commands that need no password."""
+"""The commands that are allowed before authentication."""

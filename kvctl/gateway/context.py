@@ -1,7 +1,7 @@
-"""What commands work with: the queue of requests, and facts about the cluster and the gateway.
+"""The state that command handlers share, and the definition of a command.
 
-A command is a function `run(store, answer, arguments)`. It returns at once; the answer may come
-later.
+A handler has the signature `run(gateway, reply, arguments)`. It must return immediately, but may
+fill in the reply later.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from kvctl_node.config import ClusterConfig
 
 
 class Store:
-    """One for the whole gateway."""
+    """Gateway-wide state: the key scheduler, cluster configuration, sessions and counters."""
 
     def __init__(
         self,
@@ -28,7 +28,7 @@ class Store:
         port: int,
         password: bytes,
     ) -> None:
-        """`table`: all commands; `password`: b"" if none is needed."""
+        """Create the context. An empty `password` disables authentication."""
         self.table = table
         self.batch = batch
         self.keys = KeyQueue(batch)
@@ -36,30 +36,28 @@ class Store:
         self.port = port
         self.password = password
         self.sessions: dict[int, Session] = {}
-        """Open connections, by number."""
+        """Open sessions by ID."""
         self.accepted = 0
-        """Number of connections so far."""
         self.commands = 0
-        """Number of commands so far."""
         self._began_s = time.monotonic()
 
     @property
     def uptime_s(self) -> int:
-        """Whole seconds since the start."""
+        """The gateway's uptime in seconds, rounded down."""
         return int(time.monotonic() - self._began_s)
 
 
 class Command(NamedTuple):
-    """A command, as clients see it in `COMMAND INFO`."""
+    """A command's handler and the metadata that `COMMAND INFO` reports."""
 
     run: Callable[[Store, Answer, list[bytes]], None]
     arity: int
-    """Number of words, with the name; negative: the minimum."""
+    """The argument count, including the command name. A value of -N means at least N."""
     keys: tuple[int, int, int] = (0, 0, 0)
-    """Positions of the first and the last key (-1: the last word), and the step between keys."""
+    """The positions of the first and last keys (-1 for the last argument), and the step size."""
     writes: bool = False
-    """Whether it can write."""
+    """True if the command can modify data."""
 
     def accepts(self, words: int) -> bool:
-        """Whether the number of words is allowed."""
+        """Return True if `count` arguments, including the command name, satisfy the arity."""
         return words == self.arity if self.arity >= 0 else words >= -self.arity

@@ -1,4 +1,4 @@
-"""Finds the function for a command, or the reason why the command is refused."""
+"""Command dispatch, including the reasons for rejecting unsupported Redis commands."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _CHANNELS = "SUBSCRIBE PSUBSCRIBE SSUBSCRIBE PUBLISH SPUBLISH MONITOR"
 _ALL_KEYS = "FLUSHALL FLUSHDB"
 _CLUSTER = ("CLUSTER", "READONLY", "READWRITE", "ASKING")
 _NO_CLUSTER = "This instance has cluster support disabled"
-"""The words of Redis: by them a client for clusters knows that it needs another client."""
+"""Redis's exact wording, from which a Redis Cluster client learns that the server is standalone."""
 
 REASONS: Final = (
     (_ONE_STEP, NO_STEP),
@@ -56,13 +56,13 @@ REASONS: Final = (
     (_CHANNELS, "the gateway has no channels; use `kvctl events -f` to follow cluster activity"),
     (_ALL_KEYS, "the gateway has no bulk delete; use `kvctl down --purge` to remove the cluster"),
 )
-"""Redis commands whose guarantees a leaderless store cannot give, and why."""
+"""Groups of Redis commands that the gateway does not support, with the reason for each."""
 REFUSED: Final = {name.encode(): reason for names, reason in REASONS for name in names.split()}
-"""Reasons by command."""
+"""Rejection reasons by command name."""
 
 
 def dispatch(store: Store, session: Session, arguments: list[bytes]) -> None:
-    """Carry out one command. HOT PATH."""
+    """Execute one command. HOT PATH."""
     if not arguments:
         return
     store.commands += 1
@@ -73,42 +73,42 @@ def dispatch(store: Store, session: Session, arguments: list[bytes]) -> None:
         command = COMMANDS.get(name)
     if session.multi is not None and name != b"RESET":
         command = None
-    answer = session.expect()
+    reply = session.expect()
     if not session.authenticated and name not in FOR_STRANGERS:
-        answer.refuse("Authentication required.", "NOAUTH")
+        reply.refuse("Authentication required.", "NOAUTH")
     elif command is None:
-        _refuse(answer, name)
+        _refuse(reply, name)
     elif not command.accepts(len(arguments)):
-        words = name.decode("ascii", "replace").lower()
-        answer.refuse(f"wrong number of arguments for '{words}' command")
+        display_name = name.decode("ascii", "replace").lower()
+        reply.refuse(f"wrong number of arguments for '{display_name}' command")
     else:
         try:
-            command.run(store, answer, arguments)
+            command.run(store, reply, arguments)
         except StoreError as error:
-            # Invalid arguments are refused before any request begins.
-            answer.data = failure(error)
+            # Handlers validate their arguments before starting any request.
+            reply.data = failure(error)
 
 
 def _refuse(answer: Answer, name: bytes) -> None:
-    """Say why. What a client sends together with MULTI is refused, too."""
+    """Reject an unsupported command, or any command that was pipelined after MULTI."""
     session = answer.session
-    words = name[:64].decode("ascii", "replace")
+    label = name[:64].decode("ascii", "replace")
     reason = REFUSED.get(name)
-    if words in _CLUSTER:
+    if label in _CLUSTER:
         answer.refuse(_NO_CLUSTER)
         return
     if session.multi is not None:
         session.multi.tell()
         if name not in (b"EXEC", b"DISCARD"):
             answer.refuse(
-                f"{words} was not executed because MULTI was rejected; send DISCARD to continue"
+                f"{label} was not executed because MULTI was rejected; send DISCARD to continue"
             )
             return
         session.multi = None
     elif name == b"MULTI":
-        session.multi = RefusedMulti(answer, f"{words} is not supported: {reason}", monotonic())
+        session.multi = RefusedMulti(answer, f"{label} is not supported: {reason}", monotonic())
         return
     if reason is None:
-        answer.refuse(f"unknown command '{words}'; use COMMAND LIST to see the supported commands")
+        answer.refuse(f"unknown command '{label}'; use COMMAND LIST to see the supported commands")
     else:
-        answer.refuse(f"{words} is not supported: {reason}")
+        answer.refuse(f"{label} is not supported: {reason}")

@@ -1,4 +1,4 @@
-"""Commands that read and write keys: GET, SET, MGET, MSET, DEL, EXISTS, STRLEN, TTL, TYPE ..."""
+"""Commands that read and write keys, such as GET, SET, MGET, MSET, DEL, EXISTS and TTL."""
 
 from __future__ import annotations
 
@@ -13,23 +13,26 @@ from kvctl.gateway.resp_parser import number_in
 from kvctl.gateway.session import Answer
 
 # ------------------------------------------------------------------ sibling commands
-# Commands that Redis does not have: siblings, contexts, and the quorum of a connection.
 #
-# KV.SIBLINGS key                  each version: the id of its write, and its value
-# KV.CONTEXT key                   a causal context as a token, and the values that it covers
-# KV.RESOLVE key value [token]     supersede what the token covers; without one, the current values
-# KV.QUORUM [r w]                  R and W of this connection from now on; 0: the cluster's
+# Extensions to Redis for siblings, causal contexts and per-connection quorums:
+#
+#     KV.SIBLINGS key                list the write ID and value of each sibling
+#     KV.CONTEXT key                 return a causal context token and the values it covers
+#     KV.RESOLVE key value [token]   overwrite the versions that the token covers (default: all)
+#     KV.QUORUM [r w]                get or set the connection's R and W (0: cluster default)
 
 
 def _siblings(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    def tell(found: GetResult) -> Value:
-        return [[f"{one.dot[0]}:{one.dot[1]}", one.value] for one in found.siblings]
+    def to_value(result: GetResult) -> Value:
+        return [
+            [f"{sibling.dot[0]}:{sibling.dot[1]}", sibling.value] for sibling in result.siblings
+        ]
 
-    _read(store, answer, arguments[1], tell)
+    _read(store, answer, arguments[1], to_value)
 
 
 def _context(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    _read(store, answer, arguments[1], lambda found: [found.context, list(found.values)])
+    _read(store, answer, arguments[1], lambda result: [result.context, list(result.values)])
 
 
 def _resolve(store: Store, answer: Answer, arguments: list[bytes]) -> None:
@@ -45,17 +48,17 @@ def _resolve(store: Store, answer: Answer, arguments: list[bytes]) -> None:
 
 def _quorum(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     session = answer.session
-    usual = store.config.quorum
+    defaults = store.config.quorum
     if len(arguments) == 1:
-        answer.say({"n": usual.n, "r": session.r or usual.r, "w": session.w or usual.w})
+        answer.say({"n": defaults.n, "r": session.r or defaults.r, "w": session.w or defaults.w})
         return
-    numbers = [number_in(word) for word in arguments[1:]]
-    if len(numbers) != 2 or not all(0 <= one <= usual.n for one in numbers):
+    numbers = [number_in(argument) for argument in arguments[1:]]
+    if len(numbers) != 2 or not all(0 <= number <= defaults.n for number in numbers):
         answer.refuse(
-            f"KV.QUORUM requires R and W, each from 1 to {usual.n}, or 0 for the cluster default"
+            f"KV.QUORUM requires R and W, each from 1 to {defaults.n}, or 0 for the cluster default"
         )
         return
-    session.r, session.w = (one or None for one in numbers)
+    session.r, session.w = (number or None for number in numbers)
     answer.data = OK
 
 
@@ -88,14 +91,14 @@ def _read(
     *,
     takes_siblings: bool = True,
 ) -> None:
-    """Answer with what is to be told of one key."""
+    """Read one key and reply with `to_value(result)`."""
 
-    def take(outcome: Outcome) -> None:
+    def on_outcome(outcome: Outcome) -> None:
         if not answer.take_failure([outcome], takes_siblings=takes_siblings):
             assert isinstance(outcome, GetResult)
             answer.say(tell(outcome))
 
-    store.keys.get(key, answer.session.r, take)
+    store.keys.get(key, answer.session.r, on_outcome)
 
 
 def _gather(
@@ -105,19 +108,22 @@ def _gather(
     *,
     takes_siblings: bool = False,
 ) -> list[Take]:
-    """Who takes the outcome of each of several operations of one command. After the last, `finish`
-    answers, unless one failed or found siblings that the command does not accept."""
-    outcomes: list[Outcome] = [None] * count
-    missing = count
+    """Return `count` callbacks, one for each operation of a multi-key command.
 
-    def take(index: int, outcome: Outcome) -> None:
-        nonlocal missing
+    After the last callback has run, `finish` produces the reply, unless an operation failed or
+    found siblings that the command does not allow.
+    """
+    outcomes: list[Outcome] = [None] * count
+    remaining = count
+
+    def on_outcome(index: int, outcome: Outcome) -> None:
+        nonlocal remaining
         outcomes[index] = outcome
-        missing -= 1
-        if not missing and not answer.take_failure(outcomes, takes_siblings=takes_siblings):
+        remaining -= 1
+        if not remaining and not answer.take_failure(outcomes, takes_siblings=takes_siblings):
             finish(outcomes)
 
-    return [partial(take, index) for index in range(count)]
+    return [partial(on_outcome, index) for index in range(count)]
 
 
 def _get(store: Store, answer: Answer, arguments: list[bytes]) -> None:
@@ -134,15 +140,17 @@ def _set(store: Store, answer: Answer, arguments: list[bytes]) -> None:
 
 def _mget(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     def finish(outcomes: Sequence[Outcome]) -> None:
-        answer.say([one.value if isinstance(one, GetResult) else None for one in outcomes])
+        answer.say(
+            [outcome.value if isinstance(outcome, GetResult) else None for outcome in outcomes]
+        )
 
     keys = _checked(store, arguments[1:])
-    for key, take in zip(keys, _gather(answer, len(keys), finish), strict=True):
-        store.keys.get(key, answer.session.r, take)
+    for key, callback in zip(keys, _gather(answer, len(keys), finish), strict=True):
+        store.keys.get(key, answer.session.r, callback)
 
 
 def _mset(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    """Not atomic: another client may see only some of the keys written."""
+    """Handle MSET. It is not atomic, so other clients may see only some of the writes."""
     if len(arguments) % 2 == 0:
         answer.refuse("wrong number of arguments for 'mset' command")
         return
@@ -153,39 +161,42 @@ def _mset(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     def finish(_: Sequence[Outcome]) -> None:
         answer.data = OK
 
-    for (key, value), take in zip(pairs, _gather(answer, len(pairs), finish), strict=True):
-        store.keys.put(key, value, answer.session.w, take)
+    for (key, value), callback in zip(pairs, _gather(answer, len(pairs), finish), strict=True):
+        store.keys.put(key, value, answer.session.w, callback)
 
 
 def _del(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    """Each key is read for the count, and deleted even if it is not found: the read may miss it. If
-    the read fails, so does the delete, because `UNAVAILABLE` says that nothing was done."""
+    """Handle DEL, reading each key first in order to count the keys that existed.
+
+    A key is deleted even if the read does not find it, since the read may be stale. If the read
+    fails, the delete is not sent, because `UNAVAILABLE` guarantees that nothing was applied.
+    """
     keys = _checked(store, list(dict.fromkeys(arguments[1:])))
-    takers = iter(_counting(answer, 2 * len(keys)))
+    callbacks = iter(_counting(answer, 2 * len(keys)))
     for key in keys:
-        store.keys.get(key, answer.session.r, next(takers))
-        store.keys.put(key, None, answer.session.w, next(takers), joins=True)
+        store.keys.get(key, answer.session.r, next(callbacks))
+        store.keys.put(key, None, answer.session.w, next(callbacks), joins=True)
 
 
 def _exists(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    """A key with siblings exists. A key that is named twice counts twice, as in Redis."""
+    """Handle EXISTS. A key with siblings exists. As in Redis, a key named twice counts twice."""
     keys = _checked(store, arguments[1:])
-    for key, take in zip(keys, _counting(answer, len(keys)), strict=True):
-        store.keys.get(key, answer.session.r, take)
+    for key, callback in zip(keys, _counting(answer, len(keys)), strict=True):
+        store.keys.get(key, answer.session.r, callback)
 
 
 def _checked(store: Store, keys: list[bytes]) -> list[bytes]:
-    """The keys, all checked before any request begins. Raises `InvalidRequestError`."""
+    """Return `keys`, or raise `InvalidRequestError`. Call this before starting any request."""
     for key in keys:
         store.batch.check(key, None)
     return keys
 
 
 def _counting(answer: Answer, count: int) -> list[Take]:
-    """Answers with the number of keys found."""
+    """Return callbacks that reply with the number of keys found once all of them have run."""
 
     def finish(outcomes: Sequence[Outcome]) -> None:
-        answer.say(sum(isinstance(one, GetResult) and one.found for one in outcomes))
+        answer.say(sum(isinstance(outcome, GetResult) and outcome.found for outcome in outcomes))
 
     return _gather(answer, count, finish, takes_siblings=True)
 
@@ -195,7 +206,7 @@ def _strlen(store: Store, answer: Answer, arguments: list[bytes]) -> None:
         store,
         answer,
         arguments[1],
-        lambda found: len(found.value or b""),
+        lambda result: len(result.value or b""),
         takes_siblings=False,
     )
 
@@ -207,30 +218,30 @@ def _getrange(store: Store, answer: Answer, arguments: list[bytes]) -> None:
         answer.refuse("value is not an integer or out of range")
         return
 
-    def part(found: GetResult) -> bytes:
-        """Both ends are inclusive. Negative ones count from the end, and stop at the first byte."""
-        value = found.value or b""
+    def slice_value(result: GetResult) -> bytes:
+        """Slice the value inclusively. Negative offsets count from the end and are clamped to 0."""
+        value = result.value or b""
         size = len(value)
-        begin, end = (max(0, one + size) if one < 0 else one for one in (first, last))
+        begin, end = (max(0, offset + size) if offset < 0 else offset for offset in (first, last))
         is_empty = begin > end or (first < 0 and last < 0 and first > last)
         return b"" if is_empty else value[begin : end + 1]
 
-    _read(store, answer, arguments[1], part, takes_siblings=False)
+    _read(store, answer, arguments[1], slice_value, takes_siblings=False)
 
 
 def _ttl(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    """No key expires: -1 says so, and -2 that there is none."""
-    _read(store, answer, arguments[1], lambda found: -1 if found.found else -2)
+    """Handle TTL. Keys never expire, so the reply is -1 if the key exists and -2 otherwise."""
+    _read(store, answer, arguments[1], lambda result: -1 if result.found else -2)
 
 
 def _type(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    def take(outcome: Outcome) -> None:
+    def on_outcome(outcome: Outcome) -> None:
         if isinstance(outcome, GetResult):
             answer.data = b"+string\r\n" if outcome.found else b"+none\r\n"
         else:
             answer.take_failure([outcome], takes_siblings=True)
 
-    store.keys.get(arguments[1], answer.session.r, take)
+    store.keys.get(arguments[1], answer.session.r, on_outcome)
 
 
 KEY_COMMANDS = {

@@ -1,19 +1,19 @@
-"""The operations of all connections: in order for each key, with as few requests as possible.
+"""Per-key ordering and coalescing of the operations from all connections.
 
     SET a 1   SET a 2   GET a   GET a   SET a 3        one key, in order of arrival
-    └──── 1 put: 2 ──┘  └─ 1 get ──┘   └ 1 put ┘       each begins after the answer to the last one
+    └──── 1 put: 2 ──┘  └─ 1 get ──┘   └ 1 put ┘       each starts when the previous one ends
 
-Redis clients rely on order: after a write, a client reads that value or a later one. So each key
-has one request under way at a time. Neighbouring operations of the same kind share a request: of
-several puts only the last would ever be read, and waiting gets may all return the same value.
-Different keys do not wait for each other.
+Redis clients rely on ordering: after a write, a client reads that value or a later one. Each key
+therefore has at most one request in flight. Adjacent operations of the same kind share a request,
+because only the last of several puts could ever be read, and queued gets may all return the same
+value. Different keys do not block each other.
 
-An operation ends with an outcome: a `GetResult`, None for a stored put, or the error. Puts that
+The outcome of an operation is a `GetResult`, None for a successful put, or an error. Puts that
 share a request also share its error.
 
-Clients wait for a few seconds, and then close the connection without having heard what became of a
-write. So the time of an operation runs from its arrival: what had to wait gets what is left of it,
-and is refused if that is too little.
+Clients time out after a few seconds and close the connection without learning the outcome of a
+write. An operation's timeout therefore starts when it arrives. A queued operation gets only the
+remaining time, and is rejected if too little is left.
 """
 
 from __future__ import annotations
@@ -39,51 +39,52 @@ PUT: Final = 1
 WITH_CONTEXT: Final = 2
 
 ANSWER_S: Final = 2.6
-"""The time of an operation. By default go-redis and Redisson wait for 3 s, redis-py for 5 s."""
+"""The timeout of an operation. By default, go-redis and Redisson wait 3 s and redis-py 5 s."""
 LATE_S: Final = 0.1
-"""What has waited for less time gets all of it."""
+"""An operation that was queued for less than this still gets the full timeout."""
 
 
 class _Step(msgspec.Struct, gc=False):
-    """One request."""
+    """A request to the cluster on behalf of one or more coalesced operations."""
 
     kind: int
     replicas: int | None
-    """R or W; None: the cluster's."""
+    """R or W, or None for the cluster default."""
     takers: list[Take]
     since: float
-    """When the first of its operations arrived."""
+    """The arrival time of the request's first operation."""
     value: bytes | None = None
-    """The value of a put; None deletes the key."""
+    """The value to write, or None to delete the key."""
     context: str | None = None
     joins: bool = False
-    """Whether it fails unsent if the one before it fails."""
+    """If True, the request fails without being sent when the previous request fails."""
 
 
 class KeyQueue:
-    """Requests that wait for another one of their key, and those under way."""
+    """A scheduler that keeps at most one request per key in flight and queues the rest."""
 
     def __init__(self, batch: Batch) -> None:
         self._batch = batch
         self._under_way: dict[bytes, _Step] = {}
         self._waiting: dict[bytes, deque[_Step]] = {}
         self._unsent: deque[bytes] = deque()
-        """Keys whose request is still to be sent."""
+        """Keys whose active request has not been sent yet."""
         self._unsent_scans: deque[Callable[[], object]] = deque()
         self._now = monotonic()
-        """The beginning of this pass."""
+        """The start time of the current event loop iteration."""
 
     def get(self, key: bytes, r: int | None, take: Take) -> None:
-        """Read a key. Raises `InvalidRequestError` if the key is not valid."""
+        """Queue a read. Raise `InvalidRequestError` if the key is invalid."""
         self._batch.check(key, None)
         self._add(key, GET, r, take, None)
 
     def put(
         self, key: bytes, value: bytes | None, w: int | None, take: Take, *, joins: bool = False
     ) -> None:
-        """Overwrite a key, or delete it (None). Raises `InvalidRequestError`.
+        """Queue an overwrite, or a delete if `value` is None.
 
-        `joins`: nothing is written if the operation before it failed, which was of this key.
+        If `chained` is set, the write is skipped when the previous operation on the key fails.
+        Raise `InvalidRequestError` if the key or value is invalid.
         """
         self._batch.check(key, value)
         self._add(key, PUT, w, take, value, joins)
@@ -91,20 +92,23 @@ class KeyQueue:
     def put_over(
         self, key: bytes, value: bytes | None, context: str, w: int | None, take: Take
     ) -> None:
-        """Supersede exactly what a context covers. Raises `InvalidRequestError`."""
+        """Queue a write that supersedes only the versions that `context` covers.
+
+        Raise `InvalidRequestError` if an argument is invalid.
+        """
         self._batch.check(key, value, context=context)
         self._begin_or_wait(key, _Step(WITH_CONTEXT, w, [take], self._now, value, context))
 
     def scan(
         self, place: Place, prefix: bytes, *, limit: int, on_done: Callable[[Pending], None]
     ) -> None:
-        """Read a page of keys, as `Batch.scan`. Scans and operations on keys run independently."""
+        """Queue a `Batch.scan` for one page. Scans are not ordered relative to key operations."""
         self._unsent_scans.append(
             partial(self._batch.scan, place, prefix, limit=limit, on_done=on_done)
         )
 
     def submit(self) -> None:
-        """Send new requests while the batch has room; the rest waits for a later pass."""
+        """Send pending requests while the batch has room, leaving the rest for a later call."""
         self._now = monotonic()
         while self._unsent_scans and self._batch.room:
             self._unsent_scans.popleft()()
@@ -112,9 +116,12 @@ class KeyQueue:
             self._unsent.popleft()
 
     def _send(self, key: bytes) -> bool:
-        """Send a request, or refuse it if its time is over. False: there is no room."""
-        step = self._under_way[key]
-        left_s = step.since + ANSWER_S - self._now
+        """Send a key's active request, or fail it if it has expired.
+
+        Return False if the batch has no room.
+        """
+        request = self._under_way[key]
+        left_s = request.since + ANSWER_S - self._now
         if left_s < ATTEMPT_LEAST_S:
             reason = "the request timed out in the queue behind earlier requests and was not sent"
             self._end(key, UnavailableError(reason))
@@ -122,13 +129,19 @@ class KeyQueue:
         if not self._batch.room:
             return False
         timeout_s = None if left_s > ANSWER_S - LATE_S else left_s
-        if step.kind == GET:
-            self._batch.get(key, r=step.replicas, timeout_s=timeout_s, on_done=self._on_get)
+        if request.kind == GET:
+            self._batch.get(key, r=request.replicas, timeout_s=timeout_s, on_done=self._on_get)
             return True
         put = self._batch.delete
-        if step.value is not None:
-            put = partial(self._batch.put, value=step.value)
-        put(key, context=step.context, w=step.replicas, timeout_s=timeout_s, on_done=self._on_put)
+        if request.value is not None:
+            put = partial(self._batch.put, value=request.value)
+        put(
+            key,
+            context=request.context,
+            w=request.replicas,
+            timeout_s=timeout_s,
+            on_done=self._on_put,
+        )
         return True
 
     def _add(
@@ -140,7 +153,7 @@ class KeyQueue:
         value: bytes | None,
         joins: bool = False,
     ) -> None:
-        """Join the last waiting request if it is of the same kind. HOT PATH."""
+        """Merge an operation into the key's last queued request, or queue a new one. HOT PATH."""
         if waiting := self._waiting.get(key):
             last = waiting[-1]
             if last.kind == kind and last.replicas == replicas and last.joins == joins:
@@ -156,7 +169,7 @@ class KeyQueue:
             self._begin(key, step)
 
     def _begin(self, key: bytes, step: _Step) -> None:
-        """Queue it for the next pass: this may be a callback, which must not wait for room."""
+        """Leave a request for the next `submit`, since a completion callback must not block."""
         self._under_way[key] = step
         self._unsent.append(key)
 
@@ -168,16 +181,16 @@ class KeyQueue:
         self._end(pending.key, pending.error)
 
     def _end(self, key: bytes, outcome: Outcome) -> None:
-        """Deliver the outcome, and begin the next request of the key. HOT PATH."""
-        step = self._under_way.pop(key)
-        takers = step.takers
+        """Deliver the outcome and activate the key's next request. HOT PATH."""
+        request = self._under_way.pop(key)
+        callbacks = request.takers
         waiting = self._waiting.get(key)
         if waiting:
             if waiting[0].joins and isinstance(outcome, StoreError):
-                takers = takers + waiting.popleft().takers
+                callbacks = callbacks + waiting.popleft().takers
             if waiting:
                 self._begin(key, waiting.popleft())
             if not waiting:
                 del self._waiting[key]
-        for take in takers:
-            take(outcome)
+        for callback in callbacks:
+            callback(outcome)

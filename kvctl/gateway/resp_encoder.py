@@ -1,8 +1,8 @@
-r"""Replies in the Redis protocol (RESP), as bytes.
+r"""Encoding of replies in the Redis serialization protocol (RESP).
 
     +OK\r\n   -ERR why\r\n   :3\r\n   $5\r\nalice\r\n   *2\r\n...   $-1\r\n (null)
 
-A client that sent `HELLO 3` gets `_\r\n` for null, and maps as maps.
+A client that sent `HELLO 3` receives `_\r\n` for null, and native maps instead of flat arrays.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 OK: Final = b"+OK\r\n"
 PONG: Final = b"+PONG\r\n"
 NOTHING: Final = {2: b"$-1\r\n", 3: b"_\r\n"}
-"""Null, by protocol version."""
+"""The encoding of null, by protocol version."""
 
 Value = bytes | str | int | list["Value"] | Mapping[str, "Value"] | None
 
 
 def bulk(value: bytes) -> bytes:
-    """A bulk string."""
+    """Encode a bulk string."""
     return b"$%d\r\n%b\r\n" % (len(value), value)
 
 
 def error(text: str, code: str = "ERR") -> bytes:
-    """An error: a code in capitals for programs, and a sentence for people."""
+    """Encode an error with a machine-readable uppercase code and a human-readable message."""
     return f"-{code} {' '.join(text.split())}\r\n".encode()
 
 
 def failure(what: StoreError) -> bytes:
-    """The reply to a request that failed."""
+    """Encode the error reply for a failed request."""
     code = "ERR"
     if isinstance(what, IndeterminateError):
         code = "INDETERMINATE"
@@ -42,7 +42,7 @@ def failure(what: StoreError) -> bytes:
 
 
 def conflict(key: bytes, count: int) -> bytes:
-    """The reply to a read of one value, if the key has several (siblings)."""
+    """Encode the error reply for a single-value read of a key that has siblings."""
     name = key.decode()
     return error(
         f"{name} has {count} siblings; list them with KV.SIBLINGS, or replace them with "
@@ -52,7 +52,7 @@ def conflict(key: bytes, count: int) -> bytes:
 
 
 def encode(value: Value, protocol: int) -> bytes:
-    """Any value, also lists and maps. Text becomes a bulk string."""
+    """Encode a value, including nested lists and maps. A `str` becomes a bulk string."""
     if value is None:
         return NOTHING[protocol]
     if isinstance(value, bytes):
@@ -62,7 +62,7 @@ def encode(value: Value, protocol: int) -> bytes:
     if isinstance(value, int):
         return b":%d\r\n" % value
     if isinstance(value, list):
-        return b"*%d\r\n" % len(value) + b"".join([encode(one, protocol) for one in value])
-    pairs = [encode(one, protocol) for pair in value.items() for one in pair]
+        return b"*%d\r\n" % len(value) + b"".join([encode(item, protocol) for item in value])
+    pairs = [encode(item, protocol) for pair in value.items() for item in pair]
     head = b"%%%d\r\n" % len(value) if protocol == 3 else b"*%d\r\n" % len(pairs)
     return head + b"".join(pairs)

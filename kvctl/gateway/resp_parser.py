@@ -1,18 +1,18 @@
-r"""Reads commands from a stream of bytes in the Redis protocol (RESP 2 and 3).
+r"""An incremental parser for commands in the Redis serialization protocol (RESP2 and RESP3).
 
-    *2\r\n$3\r\nGET\r\n$6\r\nuser:1\r\n      an array of bulk strings; programs send it
-    GET user:1\r\n                            an inline command; people type it
-    SET user:1 "two words"\r\n               quotes work as in redis-cli
+    *2\r\n$3\r\nGET\r\n$6\r\nuser:1\r\n      an array of bulk strings, sent by programs
+    GET user:1\r\n                            an inline command, typed by people
+    SET user:1 "two words"\r\n               quoting works as in redis-cli
 
-A frame may arrive in any number of pieces. One that breaks the protocol or a limit raises
-`FrameError`: nothing after it can be parsed, so the connection has to end.
+A frame can arrive in any number of chunks. A frame that violates the protocol or a limit raises
+`FrameError`. Nothing after it can be parsed, so the connection must be closed.
 
-Programs send many whole commands at once. These are split at line ends. If each piece has the
-length that the line before it gives, no argument contains a line end. Everything else is parsed
-argument by argument, which is slower.
+Programs usually send many complete commands together, so the fast path splits the input at line
+endings. If every piece has the length declared on the preceding line, no argument contains a line
+ending and the split is valid. All other input is parsed one argument at a time, which is slower.
 
-hiredis is three times as fast, which would save 1 µs of 40 µs for a request, but it has no limits
-and reads no inline commands. The parser of redis-py is tied to its sockets.
+hiredis is three times as fast, which would save 1 µs of the 40 µs per request, but it enforces no
+limits and cannot parse inline commands. The redis-py parser is tied to its own sockets.
 
 Source: redis.io, Redis serialization protocol specification.
 """
@@ -25,53 +25,54 @@ from typing import Final
 
 ARGUMENTS_MAX: Final = 65_536
 ARGUMENT_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Larger than any valid value, so that the refusal of a larger one can name its size."""
+"""Larger than any valid value, so that an oversized value gets an error that reports its size."""
 LINE_BYTES_MAX: Final = 64 * 1024
 STRANGER_ARGUMENTS_MAX: Final = 10
 STRANGER_BYTES_MAX: Final = 16 * 1024
-"""Limits before authentication."""
+"""The limits that apply before a client authenticates."""
 _DIGITS_MAX = 10
 _ARGUMENT_DIGITS_MAX = 20
 _END = b"\r\n"
 _COUNTS = {b"*%d" % count: count for count in range(1, 17)}
-"""The first lines of commands that the fast path reads."""
+"""The array headers that the fast path recognizes, mapped to their argument counts."""
 _SIZES = [b"$%d" % size for size in range(1025)]
-"""The lines before arguments of these lengths; formatting them takes longer than a look."""
+"""Precomputed bulk string headers by length, because a lookup is faster than formatting."""
 _ARRAY, _BULK = ord("*"), ord("$")
 _WORD = re.compile(
     rb"""\s*+ ([^\s"']*+) (?: "((?:[^"\\]|\\.)*+)" | '((?:[^'\\]|\\'|\\(?!'))*+)' )? (?=\s|\Z)""",
     re.VERBOSE | re.DOTALL,
 )
-"""Of an inline command: it may end with a part in quotes."""
+"""Matches one argument of an inline command, which may end in a quoted section."""
 _ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|(.))", re.DOTALL)
 _CONTROLS = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
 
 
 class FrameError(Exception):
-    """The bytes are not a command; the text says why."""
+    """The input is not a valid command. The message gives the reason."""
 
 
 class RespParser:
-    """Turns bytes into commands: lists of byte strings, the name first."""
+    """A parser that converts bytes to commands, which are lists of arguments led by the name."""
 
     def __init__(self) -> None:
         self.trusted = True
-        """Whether the client is authenticated, so that the full limits apply."""
+        """True if the client is authenticated, so that the regular limits apply."""
         self._buffer = b""
         self._at = 0
         self._arguments: list[bytes] = []
         self._missing = 0
-        """Arguments of the current command that have not arrived."""
+        """The number of arguments of the current command that have yet to arrive."""
 
     @property
     def is_amid_command(self) -> bool:
-        """Whether a part of a command has arrived."""
+        """True if an incomplete command is buffered."""
         return self._missing > 0 or self._at < len(self._buffer)
 
     def read(self, data: bytes) -> Iterator[list[bytes]]:
-        """The commands that these bytes complete; [] is an empty one. Raises `FrameError`.
+        """Yield the commands that `data` completes, with [] for an empty command.
 
-        Use up one iterator before the next `read`. HOT PATH.
+        Raise `FrameError` on invalid input. Exhaust the iterator before calling `read` again. HOT
+        PATH.
         """
         if not self._missing and not self._buffer:
             pieces = data.split(_END)
@@ -80,8 +81,8 @@ class RespParser:
                 end = begin + 2 * count + 1
                 arguments = pieces[begin + 2 : end : 2]
                 sizes = [
-                    _SIZES[size] if (size := len(one)) <= 1024 else b"$%d" % size
-                    for one in arguments
+                    _SIZES[size] if (size := len(argument)) <= 1024 else b"$%d" % size
+                    for argument in arguments
                 ]
                 if end > last or pieces[begin + 1 : end : 2] != sizes:
                     break
@@ -97,7 +98,7 @@ class RespParser:
             self._at = 0
 
     def _next_command(self) -> list[bytes] | None:
-        """The next command; None until it is complete."""
+        """Return the next command, or None if it is incomplete."""
         buffer = self._buffer
         if not self._missing:
             if self._at >= len(buffer):
@@ -136,7 +137,7 @@ class RespParser:
         return self._arguments
 
     def _number(self, what: str) -> int | None:
-        """The number after the first byte of a line; None until the line is complete."""
+        """Parse the number after a line's type byte. Return None if the line is incomplete."""
         start = self._at + 1
         end = self._buffer.find(_END, start, start + _DIGITS_MAX + 2)
         if end < 0:
@@ -155,33 +156,33 @@ class RespParser:
             if len(self._buffer) - self._at >= LINE_BYTES_MAX:
                 raise FrameError("inline command is too long")
             return None
-        words = _words(self._buffer[self._at : end])
+        arguments = _words(self._buffer[self._at : end])
         self._at = end + 1
-        if words and (words[-1].startswith(b"HTTP/") or words[0].lower() == b"host:"):
-            # A web page can make a browser send HTTP here, with commands in the body.
+        if arguments and (arguments[-1].startswith(b"HTTP/") or arguments[0].lower() == b"host:"):
+            # A web page can make a browser send an HTTP request with commands in its body.
             raise FrameError("received an HTTP request on the Redis port")
-        return words
+        return arguments
 
 
 def number_in(word: bytes) -> int:
-    """An argument as a number from 0 on; -1 if it is none, or too long for Redis."""
+    """Parse a non-negative integer. Return -1 if it is invalid or too long for Redis."""
     return int(word) if word.isdigit() and len(word) <= _ARGUMENT_DIGITS_MAX else -1
 
 
 def _words(line: bytes) -> list[bytes]:
-    """The arguments in a line. Raises `FrameError` if a quote does not end, or ends in a word."""
+    """Split an inline command. Raise `FrameError` if a quote is unclosed or closes mid-argument."""
     if b'"' not in line and b"'" not in line:
         return line.split()
-    line, at = line.strip(), 0
-    words = []
-    while at < len(line):
-        found = _WORD.match(line, at)
-        if found is None:
+    line, offset = line.strip(), 0
+    arguments = []
+    while offset < len(line):
+        match = _WORD.match(line, offset)
+        if match is None:
             raise FrameError("unbalanced quotes in request")
-        plain, double, single = found.groups(b"")
-        words.append(plain + _ESCAPE.sub(_unescaped, double) + single.replace(b"\\'", b"'"))
-        at = found.end()
-    return words
+        plain, double, single = match.groups(b"")
+        arguments.append(plain + _ESCAPE.sub(_unescaped, double) + single.replace(b"\\'", b"'"))
+        offset = match.end()
+    return arguments
 
 
 def _unescaped(found: re.Match[bytes]) -> bytes:

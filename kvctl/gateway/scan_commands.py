@@ -1,10 +1,11 @@
-"""SCAN, KEYS and DBSIZE: they read the ring page by page, while other connections go on.
+"""SCAN, KEYS and DBSIZE, which page through the ring without blocking other connections.
 
-On its own connection a listing runs alone. So it shows the writes before it, and none behind it.
+A scan runs exclusively on its own connection, so it sees that connection's earlier writes and none
+of its later ones.
 
-A cursor of SCAN is the partition at which the next call begins (0: the start, and the end). A call
-always ends between two partitions, so the gateway keeps no state, and a cursor is valid on every
-connection. A key that exists during the whole scan is returned once.
+A SCAN cursor is the token range at which the next call starts, and 0 marks both the start and the
+end. A call always stops at a range boundary, so the gateway keeps no state and a cursor is valid on
+any connection. A key that exists throughout the scan is returned exactly once.
 """
 
 from __future__ import annotations
@@ -23,30 +24,32 @@ from kvctl_node.ring.partitioner import partition_of
 
 PAGE_KEYS: Final = 500
 _COUNT: Final = 10
-"""Minimum number of keys that SCAN returns without COUNT."""
+"""The minimum number of keys that SCAN collects if COUNT is omitted."""
 _PAGE_LEAST: Final = 100
-"""Minimum page size in keys: a call has to read at least one partition to its end."""
+"""The minimum page size, since every call must read at least one token range to its end."""
 _BEGIN: Final[Place] = (0, b"")
 _SPECIAL = re.compile(rb"[*?\[\\]")
 _PART = re.compile(rb"\*|\?|\[(\^?)((?:\\.|\\\Z|[^\\\]](?:-.)?)*)\]?|\\?(.)", re.DOTALL)
-"""Within brackets, whatever stands behind a `-` ends a range, also the bracket."""
+"""Matches one glob element. Inside brackets, any character after `-` ends a range, even `]`."""
 _MEMBER = re.compile(rb"\\(.)|(.)(?:-(.))?", re.DOTALL)
 
 OnPage = Callable[[list[bytes], Place | None], bool]
-"""Receives the keys of a page and the start of the next one (None: there is none). Returns whether
-to go on."""
+"""A callback that receives a page's keys and the next page's cursor (None after the last page).
+
+It returns True to continue the scan.
+"""
 
 
 class Pattern:
-    """A glob of Redis: `*`, `?`, `[a-z]`, `[^a]`, and a backslash to escape.
+    """A Redis glob over bytes, with `*`, `?`, `[a-z]`, `[^a]` and backslash escapes.
 
-    It matches bytes. None is wrong: `[` may have no end, and a range may run backwards.
+    Every pattern is valid: a `[` may be unclosed, and a range may be reversed.
     """
 
     def __init__(self, glob: bytes) -> None:
-        found = _SPECIAL.search(glob)
-        self.prefix = glob if found is None else glob[: found.start()]
-        """The prefix of all keys that match."""
+        special = _SPECIAL.search(glob)
+        self.prefix = glob if special is None else glob[: special.start()]
+        """The literal prefix that all matching keys share."""
         between_stars = [b""]
         for part in _PART.finditer(glob):
             if part[0] == b"*":
@@ -55,19 +58,19 @@ class Pattern:
                 between_stars[-1] += _expression(part)
         text, *others = between_stars
         if others:
-            # What stands between two stars is at its first place, if it is there at all: no second
-            # place is ever tried, which could take for ever.
+            # Match each section between stars at its first occurrence, in an atomic group.
+            # Backtracking to later occurrences could take exponential time.
             text += b"".join([b"(?>.*?%b)" % part for part in others[:-1] if part])
             text += b".*" + others[-1]
         self._fits = re.compile(text, re.DOTALL).fullmatch
 
     def fitting(self, keys: list[bytes]) -> list[bytes]:
-        """The keys that match."""
+        """Return the keys that match the pattern."""
         return [key for key in keys if self._fits(key)]
 
 
 def _expression(part: re.Match[bytes]) -> bytes:
-    """A part that is no star, as a regular expression."""
+    """Translate a glob element other than `*` to a regular expression."""
     negated, members, letter = part.groups()
     if letter:
         return re.escape(letter)
@@ -86,28 +89,28 @@ def _expression(part: re.Match[bytes]) -> bytes:
 def _walk(
     store: Store, answer: Answer, place: Place, prefix: bytes, limit: int, on_page: OnPage
 ) -> None:
-    """Read page after page, until `on_page` returns False or the ring ends."""
+    """Read pages until `on_page` returns False or the scan reaches the end of the ring."""
 
-    def take(pending: Pending) -> None:
+    def on_done(pending: Pending) -> None:
         try:
             page: Page = pending.result()
         except StoreError as error:
             answer.take_failure([error], takes_siblings=True)
             return
         if on_page([key for key, _ in page.entries], page.following) and page.following:
-            store.keys.scan(page.following, prefix, limit=limit, on_done=take)
+            store.keys.scan(page.following, prefix, limit=limit, on_done=on_done)
 
-    answer.session.run_alone(partial(store.keys.scan, place, prefix, limit=limit, on_done=take))
+    answer.session.run_alone(partial(store.keys.scan, place, prefix, limit=limit, on_done=on_done))
 
 
 def _keys(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     pattern = Pattern(arguments[1])
-    found: list[bytes] = []
+    matches: list[bytes] = []
 
-    def on_page(keys: list[bytes], following: Place | None) -> bool:
-        found.extend(pattern.fitting(keys))
-        if following is None:
-            answer.say(list(found))
+    def on_page(keys: list[bytes], next_cursor: Place | None) -> bool:
+        matches.extend(pattern.fitting(keys))
+        if next_cursor is None:
+            answer.say(list(matches))
         return True
 
     _walk(store, answer, _BEGIN, pattern.prefix, PAGE_KEYS, on_page)
@@ -116,10 +119,10 @@ def _keys(store: Store, answer: Answer, arguments: list[bytes]) -> None:
 def _dbsize(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     total = 0
 
-    def on_page(keys: list[bytes], following: Place | None) -> bool:
+    def on_page(keys: list[bytes], next_cursor: Place | None) -> bool:
         nonlocal total
         total += len(keys)
-        if following is None:
+        if next_cursor is None:
             answer.say(total)
         return True
 
@@ -128,10 +131,10 @@ def _dbsize(store: Store, answer: Answer, arguments: list[bytes]) -> None:
 
 def _scan(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     partitions = store.config.partitions
-    words = {name.upper(): word for name, word in zip(*[iter(arguments[2:])] * 2, strict=False)}
-    cursor, count = number_in(arguments[1]), number_in(words.pop(b"COUNT", b"%d" % _COUNT))
-    pattern, kind = Pattern(words.pop(b"MATCH", b"*")), words.pop(b"TYPE", b"string")
-    if words or len(arguments) % 2:
+    options = {name.upper(): value for name, value in zip(*[iter(arguments[2:])] * 2, strict=False)}
+    cursor, count = number_in(arguments[1]), number_in(options.pop(b"COUNT", b"%d" % _COUNT))
+    pattern, kind = Pattern(options.pop(b"MATCH", b"*")), options.pop(b"TYPE", b"string")
+    if options or len(arguments) % 2:
         answer.refuse(
             "syntax error: expected SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]"
         )
@@ -142,8 +145,8 @@ def _scan(store: Store, answer: Answer, arguments: list[bytes]) -> None:
     elif kind.lower() != b"string":
         answer.say(["0", []])
     else:
-        found: list[bytes] = []
-        on_page = partial(_scan_page, answer, pattern, count, partitions, found)
+        collected: list[bytes] = []
+        on_page = partial(_scan_page, answer, pattern, count, partitions, collected)
         limit = min(max(count, _PAGE_LEAST), PAGE_KEYS)
         _walk(store, answer, (cursor, b""), pattern.prefix, limit, on_page)
 
@@ -157,16 +160,23 @@ def _scan_page(
     keys: list[bytes],
     following: Place | None,
 ) -> bool:
-    """Collect whole partitions until there are enough keys. Returns whether to go on."""
+    """Accumulate keys, and reply once complete token ranges hold at least `count` of them.
+
+    Return True if the scan should continue.
+    """
     found += keys
     if following is None:
         answer.say(["0", list(pattern.fitting(found))])
         return False
-    ahead, last = following
-    whole = [key for key in found if partition_of(key, partitions) < ahead] if last else found
-    if len(whole) < count:
+    next_partition, next_key = following
+    complete = (
+        [key for key in found if partition_of(key, partitions) < next_partition]
+        if next_key
+        else found
+    )
+    if len(complete) < count:
         return True
-    answer.say([str(ahead), list(pattern.fitting(whole))])
+    answer.say([str(next_partition), list(pattern.fitting(complete))])
     return False
 
 

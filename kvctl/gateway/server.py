@@ -1,13 +1,13 @@
-"""The loop of the gateway: many connections in, one client of the cluster out.
+"""The gateway's event loop, which multiplexes many connections onto one cluster client.
 
-One pass:
+Each iteration does the following:
 
-1. Send requests to the nodes, and receive their answers.
-2. Read from the connections that have data, and begin their commands.
-3. Send the known answers of each connection, up to the first unknown one.
+1. Send requests to the nodes and receive their responses.
+2. Read from the connections that have data, and start their commands.
+3. Send each connection's completed replies, up to the first incomplete one.
 
-Everything runs in one thread. A connection with too many commands under way, or one that does not
-read its answers, is not read until it has caught up. Other connections are not affected.
+Everything runs on one thread. For backpressure, the server stops reading from a connection that has
+too many commands in flight or is not reading its replies. Other connections are unaffected.
 """
 
 from __future__ import annotations
@@ -32,17 +32,16 @@ from kvctl_node.errors import ConfigError
 from kvctl_node.runtime.fd_limits import allow_connections, client_files
 from kvctl_node.runtime.python_gc import GarbageSchedule
 
-# ------------------------------------------------------------------ service
-# The process of a gateway. It ends when its cluster is stopped or removed.
+# ------------------------------------------------------------------ gateway process
 
 
 IN_FLIGHT: Final = 1024
-"""Maximum requests to the nodes under way."""
+"""The maximum number of in-flight requests to the nodes."""
 _LOOK_S: Final = 1.0
 
 
 def run_gateway(directory: ClusterDirectory) -> None:
-    """Serve until the cluster is stopped or removed. Raises `StoreError`."""
+    """Serve until the cluster is stopped or removed. Raise `StoreError` if startup fails."""
     settings, config = read_settings(directory), directory.load()
     if settings is None:
         return
@@ -54,20 +53,20 @@ def run_gateway(directory: ClusterDirectory) -> None:
         raise ConfigError(f"cannot listen on port {settings.port}: {error.strerror}") from error
     listener.setblocking(False)
     with Client(config, directory.keys, timeout_s=ANSWER_S) as client:
-        store = Store(
+        gateway = Store(
             client.batch(IN_FLIGHT), config, COMMANDS, port=settings.port, password=password
         )
-        server = GatewayServer(store, listener, connections_max=connections_max)
-        looks_at = time.monotonic()
-        garbage = GarbageSchedule()
-        garbage.begin()
+        server = GatewayServer(gateway, listener, connections_max=connections_max)
+        next_poll_at = time.monotonic()
+        gc_schedule = GarbageSchedule()
+        gc_schedule.begin()
         while True:
             server.run_once()
-            garbage.after_turn(idle=server.is_idle)
-            if time.monotonic() >= looks_at:
-                looks_at = time.monotonic() + _LOOK_S
+            gc_schedule.after_turn(idle=server.is_idle)
+            if time.monotonic() >= next_poll_at:
+                next_poll_at = time.monotonic() + _LOOK_S
                 try:
-                    store.config = directory.load()
+                    gateway.config = directory.load()
                 except ClusterNotFoundError:
                     return
 
@@ -79,17 +78,17 @@ _READ, _WRITE = selectors.EVENT_READ, selectors.EVENT_WRITE
 
 
 class Connection(Session):
-    """A session with its socket."""
+    """A session and its socket."""
 
     def __init__(self, own: socket.socket, number: int, address: str, *, authenticated: bool):
         super().__init__(number, address, authenticated=authenticated)
         self.socket = own
         self.events = _READ
-        """The events that the selector waits for; 0: the socket is not registered."""
+        """The events that the selector waits for, or 0 if the socket is not registered."""
 
 
 class GatewayServer:
-    """Serves the connections of one listening socket."""
+    """A server for the connections of one listening socket."""
 
     def __init__(self, store: Store, listener: socket.socket, *, connections_max: int) -> None:
         self._store = store
@@ -98,17 +97,17 @@ class GatewayServer:
         self._selector = selectors.DefaultSelector()
         self._selector.register(listener, _READ, None)
         self._connections: dict[int, Connection] = {}
-        """By session number."""
+        """Open connections by session ID."""
         self._busy: dict[int, Connection] = {}
-        """Connections with answers that are unknown or not sent."""
+        """Connections that have incomplete or unsent replies."""
 
     @property
     def is_idle(self) -> bool:
-        """Whether no connection waits for an answer."""
+        """True if no connection is waiting for a reply."""
         return not self._busy
 
     def run_once(self) -> None:
-        """One pass; it waits up to 50 ms for something to do."""
+        """Run one event loop iteration, waiting up to 50 ms for activity."""
         self._store.keys.submit()
         self._store.batch.turn(self._selector.fileno())
         for key, events in self._selector.select(0):
@@ -121,35 +120,35 @@ class GatewayServer:
             self._answer(connection)
 
     def close(self) -> None:
-        """Close all connections."""
+        """Close all connections and the listening socket."""
         for connection in list(self._connections.values()):
             self._close(connection)
         self._selector.close()
         self._listener.close()
 
-    # ------------------------------------------------------------ one connection
+    # ------------------------------------------------------------ connection handling
 
     def _accept(self) -> None:
         try:
-            own, (host, port) = self._listener.accept()
+            sock, (host, port) = self._listener.accept()
         except (BlockingIOError, ConnectionError):
-            return  # the client closed the connection before it was accepted
-        own.setblocking(False)
+            return  # The client disconnected before it was accepted.
+        sock.setblocking(False)
         try:
-            own.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if len(self._connections) >= self._connections_max:
-                own.send(error("max number of clients reached"))
-                own.close()
+                sock.send(error("max number of clients reached"))
+                sock.close()
                 return
-        except OSError:  # the client closed the connection just now
-            own.close()
+        except OSError:  # The client has just disconnected.
+            sock.close()
             return
         self._store.accepted += 1
         number = self._store.accepted
-        is_open = not self._store.password
-        connection = Connection(own, number, f"{host}:{port}", authenticated=is_open)
+        needs_no_password = not self._store.password
+        connection = Connection(sock, number, f"{host}:{port}", authenticated=needs_no_password)
         self._connections[number] = self._store.sessions[number] = connection
-        self._selector.register(own, _READ, connection)
+        self._selector.register(sock, _READ, connection)
 
     def _read(self, connection: Connection) -> None:
         try:
@@ -160,7 +159,7 @@ class GatewayServer:
             self._close(connection)
             return
         if not data and (connection.answers or connection.unsent):
-            connection.ends = True  # as `echo GET a | nc` does, which waits for the answer
+            connection.ends = True  # Half-closed, as by `echo GET a | nc`: reply first.
             self._wait_for(connection)
             return
         if not data:
@@ -172,31 +171,31 @@ class GatewayServer:
         self._begin_commands(connection)
 
     def _begin_commands(self, connection: Connection) -> None:
-        """Begin the commands that have arrived, while there is room. HOT PATH."""
-        store = self._store
+        """Dispatch received commands until the connection reaches its limits. HOT PATH."""
+        gateway = self._store
         assert connection.commands is not None
         try:
             for arguments in connection.commands:
-                dispatch(store, connection, arguments)
+                dispatch(gateway, connection, arguments)
                 if connection.ends or connection.is_full:
                     return
-        except FrameError as wrong:
-            connection.expect().refuse(f"Protocol error: {wrong}")
+        except FrameError as frame_error:
+            connection.expect().refuse(f"Protocol error: {frame_error}")
             connection.ends = True
             self._discard(connection)
         connection.commands = None
 
     def _discard(self, connection: Connection) -> None:
-        """Read the remaining input: closing a socket with unread input drops its last answer."""
+        """Discard pending input, because closing a socket with unread data drops the last reply."""
         try:
             for _ in range(RECEIVES_MAX):
                 if not connection.socket.recv(RECEIVE_BYTES):
                     return
         except OSError:
-            return  # no more input, or the client is gone
+            return  # The input is drained, or the client has disconnected.
 
     def _answer(self, connection: Connection) -> None:
-        """Send the known answers, and go on with commands that had to wait."""
+        """Send completed replies, and resume commands that backpressure held back."""
         connection.collect()
         if connection.unsent:
             try:
@@ -206,19 +205,19 @@ class GatewayServer:
             except OSError:
                 self._close(connection)
                 return
-            connection.collect()  # what there was no room for: as long as some is left, it is sent
+            connection.collect()  # Refill the buffer so that remaining replies get sent.
         if connection.ends and not connection.answers and not connection.unsent:
             self._close(connection)
             return
         if connection.commands is not None and not connection.ends and not connection.is_full:
             self._begin_commands(connection)
-            connection.collect()  # some are answered at once, and nothing else would wake the loop
+            connection.collect()  # Immediate replies would not otherwise wake the loop.
         if not connection.answers and not connection.unsent and connection.commands is None:
             del self._busy[connection.number]
         self._wait_for(connection)
 
     def _wait_for(self, connection: Connection) -> None:
-        """Register the events that the connection waits for."""
+        """Register the socket for the events that the connection currently needs."""
         events = _WRITE if connection.unsent else 0
         if connection.commands is None and not connection.ends:
             events |= _READ
@@ -233,7 +232,7 @@ class GatewayServer:
         connection.events = events
 
     def _close(self, connection: Connection) -> None:
-        """Close it. Its requests are still carried out; their answers are dropped."""
+        """Close a connection. Its in-flight requests still run, but their replies are discarded."""
         if connection.events:
             self._selector.unregister(connection.socket)
         connection.socket.close()

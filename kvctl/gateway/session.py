@@ -1,7 +1,7 @@
-"""The state of one connection, and its answers in order.
+"""Per-connection state and reply ordering.
 
-Answers are sent in the order of the commands, but become known in any order. So each command gets
-its place when it is read, and answers are sent up to the first unknown one.
+Replies must be sent in command order, but they can complete in any order. Each command therefore
+reserves a slot when it is read, and replies are sent up to the first slot that is still empty.
 """
 
 from __future__ import annotations
@@ -21,90 +21,90 @@ from kvctl_node.errors import IndeterminateError, StoreError
 
 CONNECTIONS_MAX = 10_000
 ANSWERS_MAX = 256
-"""Maximum commands of one connection under way; more wait in its socket."""
+"""The limit on in-flight commands per connection. Further commands wait in the socket."""
 LARGE_BYTES = 4096
-"""Copying a smaller value costs less than keeping it apart."""
+"""The size from which a value is shared by reference. Copying is cheaper for smaller values."""
 UNSENT_BYTES_MAX = 1024 * 1024
-"""With more, no further answers are made ready, and no commands of the connection begin."""
+"""The output buffer size at which a connection stops buffering replies and starting commands."""
 MULTI_ALONE_S = 0.05
-"""A client that sends nothing for so long after MULTI waits for the answer to it."""
+"""A client that is idle for this long after MULTI is assumed to be waiting for the reply."""
 
 
 class Session:
-    """The state of a connection."""
+    """The protocol state of one client connection."""
 
     def __init__(self, number: int, address: str = "", *, authenticated: bool) -> None:
-        """`authenticated`: no password is needed, or the client has sent it."""
+        """Create a session. Set `authenticated` if the client does not need to send a password."""
         self.number = number
         self.address = address
         self.library = {"lib-name": "", "lib-ver": ""}
-        """The client library, as the client names it."""
+        """The client library's name and version, from CLIENT SETINFO."""
         self.began_at = self.heard_at = monotonic()
-        """When the connection was made, and when something came last."""
+        """The times at which the connection was opened and last received data."""
         self.reset()
         self.answers: deque[Answer] = deque()
         self.unsent = bytearray()
         self.commands: Iterator[list[bytes]] | None = None
-        """Commands that have arrived and wait for room; None if more can be read."""
+        """Received commands that backpressure is holding back, or None if more can be read."""
         self.ends = False
-        """Whether to close the connection after the last answer."""
+        """True if the connection should be closed after the last reply."""
         self._is_alone = False
-        """Whether the last command shares the connection with no other; see `run_alone`."""
+        """True if the latest command must run exclusively. See `run_exclusive`."""
         self._held: Callable[[], None] | None = None
-        """Begins that command, if it still waits."""
+        """The function that starts the exclusive command, if it has not started yet."""
         self.parser = RespParser()
         self.admit(authenticated=authenticated)
 
     def reset(self) -> None:
-        """Forget what the client has set."""
+        """Restore the defaults of all settings that the client can change."""
         self.name = b""
         self.protocol = 2
         self.r: int | None = None
         self.w: int | None = None
-        """R and W of this connection; None: the cluster's."""
+        """The connection's R and W, or None for the cluster default."""
         self.multi: RefusedMulti | None = None
-        """The transaction that the client has begun, and not ended."""
+        """The rejected transaction that the client has started but not ended."""
 
     def admit(self, *, authenticated: bool) -> None:
-        """Set whether the client is authenticated."""
+        """Set the authentication state, which also selects the parser's limits."""
         self.authenticated = self.parser.trusted = authenticated
 
     @property
     def is_full(self) -> bool:
-        """Whether the next command has to wait."""
-        answers_max = 1 if self._is_alone else ANSWERS_MAX
-        return len(self.answers) >= answers_max or len(self.unsent) >= UNSENT_BYTES_MAX
+        """True if backpressure prevents the next command from starting."""
+        replies_max = 1 if self._is_alone else ANSWERS_MAX
+        return len(self.answers) >= replies_max or len(self.unsent) >= UNSENT_BYTES_MAX
 
     def expect(self) -> Answer:
-        """Reserve the place of the next answer."""
-        answer = Answer(self, self.protocol)
-        self.answers.append(answer)
+        """Reserve a slot for the reply to the next command."""
+        reply = Answer(self, self.protocol)
+        self.answers.append(reply)
         self._is_alone = False
-        return answer
+        return reply
 
     def run_alone(self, begin: Callable[[], None]) -> None:
-        """Begin the last command when those before it are answered. Later ones wait for it."""
+        """Call `start` once all earlier commands have completed, and hold back later commands."""
         self._is_alone, self._held = True, begin
         self.collect()
 
     def collect(self) -> None:
-        """Move known answers, up to the first unknown one, to `unsent`, while it has room."""
+        """Move completed replies to `unsent`, stopping at an incomplete reply or a full buffer."""
         if self.multi is not None:
             self._end_lone_multi(self.multi)
-        answers, unsent = self.answers, self.unsent
-        while answers and (data := answers[0].data) is not None:
+        replies, unsent = self.answers, self.unsent
+        while replies and (data := replies[0].data) is not None:
             if len(unsent) >= UNSENT_BYTES_MAX:
                 return
             unsent += data
-            if large := answers.popleft().large:
+            if large := replies.popleft().large:
                 unsent += large
                 unsent += b"\r\n"
-        if self._held is not None and len(answers) == 1:
-            begin, self._held = self._held, None
-            begin()
+        if self._held is not None and len(replies) == 1:
+            start, self._held = self._held, None
+            start()
 
     def _end_lone_multi(self, multi: RefusedMulti) -> None:
-        """Answer it if nothing follows. A client is not silent while its commands wait."""
+        """Reject a MULTI if the client has gone idle. Held-back commands count as activity."""
         if self.commands is not None:
             multi.silent_since = monotonic()
         elif multi.is_alone and (self.ends or not self.parser.is_amid_command):
@@ -113,26 +113,26 @@ class Session:
 
 
 class Answer(msgspec.Struct, eq=False):
-    """The answer to one command."""
+    """A placeholder for the reply to one command."""
 
     session: Session
     protocol: int
-    """That of the session when the command came: a later HELLO or RESET does not change it."""
+    """The protocol version when the command arrived. A later HELLO or RESET does not affect it."""
     data: bytes | None = None
-    """The encoded answer; None until it is known."""
+    """The encoded reply, or None until the command completes."""
     large: bytes = b""
-    """A large value that ends it: all who asked for it share its memory while they wait."""
+    """A large value to send after `data`. Pending replies to the same read share its memory."""
 
     def say(self, value: Value) -> None:
-        """Answer with a value."""
+        """Complete the reply with a value."""
         self.data = encode(value, self.protocol)
 
     def refuse(self, text: str, code: str = "ERR") -> None:
-        """Answer with an error."""
+        """Complete the reply with an error."""
         self.data = error(text, code)
 
     def take_value(self, outcome: Outcome) -> None:
-        """The answer to GET. HOT PATH."""
+        """Complete the reply with the outcome of a GET. HOT PATH."""
         if isinstance(outcome, GetResult):
             try:
                 value = outcome.value
@@ -149,36 +149,45 @@ class Answer(msgspec.Struct, eq=False):
             self.data = failure(outcome)
 
     def take_stored(self, outcome: Outcome) -> None:
-        """The answer to SET."""
+        """Complete the reply with the outcome of a SET."""
         self.data = failure(outcome) if isinstance(outcome, StoreError) else OK
 
     def take_failure(self, outcomes: Sequence[Outcome], *, takes_siblings: bool) -> bool:
-        """Answer with the first failure, or the first conflict unless siblings are taken."""
-        failures = [one for one in outcomes if isinstance(one, StoreError)]
+        """Complete the reply with an error and return True if any operation failed.
+
+        A key with siblings counts as a failure unless `allow_siblings` is set.
+        """
+        failures = [outcome for outcome in outcomes if isinstance(outcome, StoreError)]
         if failures:
             self.data = failure(_of_all(failures, is_partly_stored=None in outcomes))
             return True
-        for one in outcomes:
-            if not takes_siblings and isinstance(one, GetResult) and len(one.values) > 1:
-                self.data = conflict(one.key, len(one.values))
+        for outcome in outcomes:
+            if not takes_siblings and isinstance(outcome, GetResult) and len(outcome.values) > 1:
+                self.data = conflict(outcome.key, len(outcome.values))
                 return True
         return False
 
 
 def _of_all(failures: Sequence[StoreError], *, is_partly_stored: bool) -> StoreError:
-    """The failure of a command for several keys. Only if nothing was stored can it say so."""
-    unknown = next((one for one in failures if isinstance(one, IndeterminateError)), None)
-    if unknown is None and is_partly_stored:
-        unknown = IndeterminateError(f"only some of the keys were written: {failures[0].message}")
-    return unknown or failures[0]
+    """Return the error for a multi-key command, which is indeterminate if any write may have
+    applied.
+    """
+    indeterminate = next(
+        (cause for cause in failures if isinstance(cause, IndeterminateError)), None
+    )
+    if indeterminate is None and is_partly_stored:
+        indeterminate = IndeterminateError(
+            f"only some of the keys were written: {failures[0].message}"
+        )
+    return indeterminate or failures[0]
 
 
 class RefusedMulti(msgspec.Struct, eq=False):
-    """A MULTI, which is refused, and what its client sends with it.
+    """A MULTI command whose rejection is pending or has been sent.
 
-    Most clients send a transaction at once. Nothing of it may be carried out, or a transaction
-    that failed would have written. Others wait for the answer to MULTI, and know then that there is
-    no transaction. Only the time tells them apart.
+    Most clients pipeline an entire transaction. None of its commands may run, or a failed
+    transaction would have written data. Other clients wait for the reply to MULTI, and learn from
+    it that no transaction is open. Only timing distinguishes the two kinds.
     """
 
     answer: Answer
@@ -187,10 +196,10 @@ class RefusedMulti(msgspec.Struct, eq=False):
 
     @property
     def is_alone(self) -> bool:
-        """Whether its client waits for the answer."""
+        """True if the client has been idle long enough that it must be waiting for the reply."""
         return self.answer.data is None and monotonic() - self.silent_since >= MULTI_ALONE_S
 
     def tell(self) -> None:
-        """Answer it, if that was not done."""
+        """Complete the reply to MULTI with the rejection, unless it is already complete."""
         if self.answer.data is None:
             self.answer.refuse(self.refusal)

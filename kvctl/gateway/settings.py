@@ -1,4 +1,4 @@
-"""The gateway of a cluster. Its settings are kept on disk, so that `kvctl up` starts it again."""
+"""Gateway settings, which are stored on disk so that `kvctl up` can restart the gateway."""
 
 from __future__ import annotations
 
@@ -18,29 +18,32 @@ REDIS_PORT: Final = 6379
 
 
 class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
-    """How clients of Redis reach the cluster."""
+    """The port and password that Redis clients use to connect to the cluster."""
 
     port: int = REDIS_PORT
     password_file: str = ""
-    """A file with the password in its first line; "" if none is needed."""
+    """The path of a file whose first line is the password, or "" for no authentication."""
 
     def password(self) -> bytes:
-        """The password; b"" if none is needed. Raises `ConfigError`."""
+        """Return the password, or b"" if none is required.
+
+        Raise `ConfigError` if the password file is unreadable or its first line is empty.
+        """
         if not self.password_file:
             return b""
         try:
-            [word, *_] = Path(self.password_file).read_bytes().splitlines() or [b""]
+            [first_line, *_] = Path(self.password_file).read_bytes().splitlines() or [b""]
         except OSError as error:
             raise ConfigError(
                 f"cannot read password file {self.password_file}: {error.strerror}"
             ) from error
-        if not word:
+        if not first_line:
             raise ConfigError(f"the first line of password file {self.password_file} is empty")
-        return word
+        return first_line
 
 
 def read_settings(directory: ClusterDirectory) -> GatewaySettings | None:
-    """The settings; None if the cluster has no gateway."""
+    """Return a cluster's gateway settings, or None if it has no gateway."""
     try:
         document = (directory.path / SETTINGS_FILE).read_bytes()
         return msgspec.json.decode(document, type=GatewaySettings)
@@ -49,7 +52,7 @@ def read_settings(directory: ClusterDirectory) -> GatewaySettings | None:
 
 
 def write_settings(directory: ClusterDirectory, settings: GatewaySettings | None) -> None:
-    """Write the settings; None removes the gateway. Raises `HomeError`."""
+    """Save the gateway settings, or delete them if None. Raise `HomeError` on failure."""
     if settings is None:
         (directory.path / SETTINGS_FILE).unlink(missing_ok=True)
     else:
