@@ -1,26 +1,24 @@
-"""The cluster as the dashboard sees it: one immutable view, and how it changes.
+"""Analysis of a cluster's state, shared by the dashboard, the lab and the CLI.
 
-    nodes ──▶ feed ──▶ observation ──▶ reduce(view, observation) ──▶ ClusterView ──▶ screens
+    nodes ──▶ feed ──▶ observation ──▶ reduce(view, observation) ──▶ ClusterView ──▶ pages
                             │
-                            └──▶ recorder ──▶ file ──▶ replay feed ──▶ the same again
+                            └──▶ recorder ──▶ file ──▶ replay feed ──▶ the same observations
 
-* `picture`: the view, the observations, and the function that applies them.
-* `feeds`: the sources of observations, and recordings.
-* `questions`: questions about a view, each answered by a pure function.
-* `drawing`: the answers drawn in characters. `explained`: in sentences, for the help.
+* `model`: the immutable view, the observations, and the reducer that applies them.
+* `feeds`: live and recorded sources of observations.
+* `diagrams`: ring, sparkline, space-time and sequence diagrams.
+* `availability`: which ranges can still be read and written.
+* `partition_plan`: a network partition that the user is editing.
+* `rebalance_progress`: how much data remains to be streamed during a topology change.
+* `ring_walk`: the primary replicas and fallback nodes of a key.
+* `load_history`: recent throughput and latency.
+* `sibling_clocks`: why the versions of a key are concurrent.
+* `key_history`: the writes that led to the current state of a key.
+* `merkle_diff`: where the Merkle trees of two nodes differ.
+* `happened_before`: the causal order of events.
+* `event_format`: groups of related events, and sentences that describe them.
+* `explain`: the explanations in the dashboard's help.
 
-This package needs no screen: whatever follows from the view alone is computed here, and tested
-without a terminal. Only `live_feed` uses sockets and processes.
-
-Questions about a view. Each file answers one, with a pure function.
-
-* `quorum_outlook`: what can still be read and written? `partition_plan`: and after this cut?
-* `moves`: what moves while the members change?
-* `key_walk`: where does a key go?
-* `load_history`: what load did the nodes have recently?
-* `sibling_clocks`: why are these versions siblings?
-* `key_story`: which writes led to the current state of a key?
-* `merkle_descent`: where do two nodes differ?
-* `happened_before`: which event could have caused which?
-* `event_words`: which events tell of one thing, and what is it, in a sentence?
+Anything that can be derived from the view alone belongs here, where it can be tested without a
+terminal. Only `feeds` performs I/O.
 """

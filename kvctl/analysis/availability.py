@@ -1,21 +1,22 @@
-"""What can still be read and written, given which nodes reach each other.
+"""Read and write availability of token ranges, given which nodes can reach each other.
 
-It is computed from the partition map. A **side** is a set of nodes that reach each other. A
-coordinator on that side fills the N slots of a key as the store does. In strict mode only the
-primaries that it reaches fill slots. In sloppy mode the next reachable node clockwise stands in for
-each missing primary, so up to N slots are filled if the side has that many nodes. Then
+Availability is computed from the ring. A **side** is a set of mutually reachable nodes. A
+coordinator on a side fills the N slots of a key's preference list just as a real node does. In
+strict mode, only reachable primary replicas fill slots. In sloppy mode, the next reachable node
+clockwise is the fallback for each missing primary, so all N slots are filled if the side has at
+least N nodes.
 
-* a write needs W filled slots, else it answers `unavailable`;
-* a read is answered for every key if R primaries are reachable. With fewer primaries, but R slots
-  filled, it is answered only for keys that the stand-ins hold, because a stand-in without the key
-  does not show that the key does not exist.
+* A write needs W filled slots. Otherwise it fails with `unavailable`.
+* Every key is readable if R primaries are reachable. If R slots are filled only with the help of
+  fallback nodes, just the keys on those nodes are readable, because a key's absence from a fallback
+  node does not prove that the key does not exist.
 
-Where there are several data centers, a stand-in is of the same center as the primary, and the
-cluster's level says in which of them a quorum is needed. A primary that is being rebuilt, because
-its disk was wiped or damaged, fills its slot in writes, but counts in no read. Partitions with the
-same owners are computed only once.
+With several data centers, a fallback node must be in the same data center as its primary, and the
+consistency level determines which data centers need a quorum. A primary that is rebuilding after
+disk loss or corruption counts toward writes but not reads. Ranges with the same replica set are
+evaluated only once.
 
-Source of the slot rule: DeCandia et al., "Dynamo", SOSP 2007, sections 4.5 and 4.6.
+The slot rule comes from DeCandia et al., "Dynamo", SOSP 2007, sections 4.5 and 4.6.
 """
 
 from __future__ import annotations
@@ -37,37 +38,37 @@ from kvctl_node.ring.partition_map import PartitionMap
 
 Sides = tuple[frozenset[str], ...]
 Unproven = tuple[tuple[str, frozenset[int]], ...]
-"""Nodes that are being rebuilt, and the partitions that they do not hold completely yet."""
+"""Pairs of a rebuilding node and the ranges for which it is not yet authoritative."""
 
 
 class Reads(IntEnum):
-    """Which keys of a range can be read. A higher value includes the lower ones."""
+    """The keys of a range that can be read. Each value includes the lower ones."""
 
     NONE = 0
     STAND_INS = 1
-    """Only keys that enough stand-ins hold."""
+    """Only the keys that are stored on enough fallback nodes."""
     ALL = 2
 
 
 class Service(IntEnum):
-    """How a range is served; a higher value is better."""
+    """The health of a range. Higher values are healthier."""
 
     BROKEN = 0
     """Writes fail."""
     DEGRADED = 1
-    """Writes succeed, although a primary is missing, or is being rebuilt."""
+    """Writes succeed, but a primary replica is unreachable or rebuilding."""
     FULL = 2
 
 
 class Served(NamedTuple):
-    """How a partition is served."""
+    """The write and read availability of a range."""
 
     service: Service
     reads: Reads
 
     @property
     def health(self) -> Service:
-        """The same in one word: if some keys may not be readable, it is broken, too."""
+        """The overall health, which is `BROKEN` unless every key is readable."""
         return self.service if self.reads is Reads.ALL else Service.BROKEN
 
 
@@ -77,14 +78,17 @@ def served_on(
     quorum: QuorumConfig,
     unproven: Collection[str] = (),
 ) -> Served:
-    """How this side serves a partition with these owners, of which some are `unproven`."""
+    """Return the availability of one range on `side`.
+
+    `rebuilding` lists the members of `replicas` that are not yet authoritative.
+    """
     service = Service.BROKEN
     if _have_quorum(owners, side, quorum, quorum.w):
         is_full = not unproven and all(name in side for name in owners)
         service = Service.FULL if is_full else Service.DEGRADED
     reads = Reads.NONE
-    primaries = [name for name in owners if name in side and name not in unproven]
-    if _have_quorum(owners, primaries, quorum, quorum.r, reads=True):
+    readable = [name for name in owners if name in side and name not in unproven]
+    if _have_quorum(owners, readable, quorum, quorum.r, reads=True):
         reads = Reads.ALL
     elif _have_quorum(owners, side, quorum, quorum.r, reads=True):
         reads = Reads.STAND_INS
@@ -99,43 +103,47 @@ def _have_quorum(
     *,
     reads: bool = False,
 ) -> bool:
-    """Whether a coordinator on this side can fill enough slots, in the centers of the level."""
-    centers: Sides = (frozenset((*owners, *side)),)
+    """Return True if `side` can fill enough slots in the data centers that the level requires."""
+    dcs: Sides = (frozenset((*owners, *side)),)
     level = "quorum"
     if isinstance(quorum, CenterQuorum):
-        centers, level = quorum.centers, quorum.level
+        dcs, level = quorum.centers, quorum.level
     slots = []
-    for center in centers:
-        own, there = center.intersection(owners), center.intersection(side)
-        filled = len(own & there) if quorum.mode == "strict" else min(len(own), len(there))
-        slots.append((filled, len(own)))
+    for dc in dcs:
+        dc_replicas, reachable = dc.intersection(owners), dc.intersection(side)
+        filled = (
+            len(dc_replicas & reachable)
+            if quorum.mode == "strict"
+            else min(len(dc_replicas), len(reachable))
+        )
+        slots.append((filled, len(dc_replicas)))
     if level == "quorum":
         return sum(filled for filled, _ in slots) >= needed
-    enough = [filled >= majority(count) for filled, count in slots]
-    return all(enough) if level == "each" and not reads else any(enough)
+    has_majority = [filled >= majority(count) for filled, count in slots]
+    return all(has_majority) if level == "each" and not reads else any(has_majority)
 
 
 @lru_cache(maxsize=8)
 def served_by(
     ring: PartitionMap, quorum: QuorumConfig, sides: Sides, unproven: Unproven = ()
 ) -> tuple[Served, ...]:
-    """How every partition is served to clients that reach all of these sides: as the best one does.
+    """Return each range's best availability across `sides`, for clients that reach all of them.
 
-    Cached, as is the outlook: it is asked several times a second, and rarely changes.
+    The result is cached because it is requested several times per second and rarely changes.
     """
-    known: dict[tuple[frozenset[str], frozenset[str]], Served] = {}
-    served = []
+    cache: dict[tuple[frozenset[str], frozenset[str]], Served] = {}
+    ranges = []
     for partition, row in enumerate(ring.owners):
-        owners = frozenset(row)
-        lacking = owners.intersection(node for node, lacks in unproven if partition in lacks)
-        if (owners, lacking) not in known:
-            on_each = [served_on(side, owners, quorum, lacking) for side in sides]
-            known[owners, lacking] = Served(
-                max((one.service for one in on_each), default=Service.BROKEN),
-                max((one.reads for one in on_each), default=Reads.NONE),
+        replicas = frozenset(row)
+        lacking = replicas.intersection(node for node, missing in unproven if partition in missing)
+        if (replicas, lacking) not in cache:
+            by_side = [served_on(side, replicas, quorum, lacking) for side in sides]
+            cache[replicas, lacking] = Served(
+                max((result.service for result in by_side), default=Service.BROKEN),
+                max((result.reads for result in by_side), default=Reads.NONE),
             )
-        served.append(known[owners, lacking])
-    return tuple(served)
+        ranges.append(cache[replicas, lacking])
+    return tuple(ranges)
 
 
 def side_outlook(
@@ -145,16 +153,23 @@ def side_outlook(
     unproven: Unproven = (),
     through: Iterable[str] | None = None,
 ) -> SideOutlook:
-    """The outlook of one side. `through`: the nodes that reach all of it (default: it all)."""
+    """Summarize the availability of the ring on one side.
+
+    `through` lists the nodes that can reach the entire side. It defaults to all of the side's
+    nodes.
+    """
     nodes = frozenset(side)
-    served = served_by(ring, quorum, (nodes,), unproven)
-    service, reads = Counter(one.service for one in served), Counter(one.reads for one in served)
+    ranges = served_by(ring, quorum, (nodes,), unproven)
+    writes, reads = (
+        Counter(availability.service for availability in ranges),
+        Counter(availability.reads for availability in ranges),
+    )
     return SideOutlook(
         nodes=tuple(sorted(nodes, key=natural_order)),
         through=tuple(sorted(nodes if through is None else through, key=natural_order)),
-        writes_full=service[Service.FULL],
-        writes_degraded=service[Service.DEGRADED],
-        no_writes=service[Service.BROKEN],
+        writes_full=writes[Service.FULL],
+        writes_degraded=writes[Service.DEGRADED],
+        no_writes=writes[Service.BROKEN],
         reads=reads[Reads.ALL],
         reads_stand_ins=reads[Reads.STAND_INS],
         no_reads=reads[Reads.NONE],
@@ -162,10 +177,10 @@ def side_outlook(
 
 
 def sides_of(reach: Mapping[str, frozenset[str]]) -> Sides:
-    """The distinct sides, largest first.
+    """Return the distinct sides, largest first.
 
-    `reach`: for each node, the nodes that it can work with. After a clean cut the sides are
-    disjoint. With one-way cuts and bridges they overlap.
+    `reach` maps each node to the nodes that it can reach. The sides of a clean partition are
+    disjoint, but one-way cuts and bridges make them overlap.
     """
     return tuple(sorted(set(reach.values()), key=lambda side: (-len(side), sorted(side))))
 
@@ -176,7 +191,7 @@ def cluster_outlook(
     reach: Mapping[str, frozenset[str]],
     unproven: Unproven = (),
 ) -> ClusterOutlook:
-    """The outlook for clients that can reach every running node."""
+    """Summarize availability for clients that can reach every running node."""
     return _outlook(ring, quorum, tuple(reach.items()), unproven)
 
 
@@ -188,14 +203,14 @@ def _outlook(
     unproven: Unproven,
 ) -> ClusterOutlook:
     sides = sides_of(dict(reach))
-    served = served_by(ring, quorum, sides, unproven)
-    service = Counter(one.service for one in served)
+    ranges = served_by(ring, quorum, sides, unproven)
+    writes = Counter(availability.service for availability in ranges)
     return ClusterOutlook(
         partitions=ring.partitions,
-        full=service[Service.FULL],
-        degraded=service[Service.DEGRADED],
-        no_write=service[Service.BROKEN],
-        no_read=sum(one.reads is not Reads.ALL for one in served),
+        full=writes[Service.FULL],
+        degraded=writes[Service.DEGRADED],
+        no_write=writes[Service.BROKEN],
+        no_read=sum(availability.reads is not Reads.ALL for availability in ranges),
         sides=tuple(
             side_outlook(
                 ring, quorum, side, unproven, [name for name, reached in reach if reached == side]
@@ -212,8 +227,11 @@ def outlook_of(
     cut: frozenset[tuple[str, str]] = frozenset(),
     quorum: QuorumConfig | None = None,
 ) -> ClusterOutlook | None:
-    """The outlook now, or without these nodes, with these links cut, too, and another quorum. None
-    until the ring is known."""
+    """Return the cluster's availability, or None if the ring is not known yet.
+
+    To preview a change, pass the nodes to remove (`without`), additional links to cut (`cut`) or a
+    different `quorum`.
+    """
     if view.ring is None:
         return None
     serving = [name for name in serving_nodes(view) if name not in without]
@@ -222,10 +240,11 @@ def outlook_of(
 
 
 def describe_side(side: SideOutlook) -> str:
-    """One sentence: what clients on this side will notice.
+    """Return a sentence that describes what clients on `side` can read and write.
 
-    Existing keys were written before the cut, new ones on this side after it. Where sides overlap,
-    the nodes are named that reach exactly these, and the others behind them.
+    "Existing" keys were written before the network partition, and "new" keys on this side after it.
+    If sides overlap, the subject is the nodes that reach the entire side, and the others follow in
+    parentheses.
     """
     names = listed_names(side.through) or "This side"
     if others := set(side.nodes).difference(side.through):
@@ -255,7 +274,7 @@ def _part(count: int, total: int, what: str) -> str:
 
 
 def _percent(count: int, total: int) -> str:
-    """A rounded percentage; 0 % only for none and 100 % only for all."""
+    """Format a rounded percentage, reserving 0% for none and 100% for all."""
     share = round(100 * count / total)
     if count:
         share = max(share, 1)

@@ -1,4 +1,4 @@
-"""Events as sentences for people. Those that tell of one thing share a sentence:
+"""Grouping of related events, and their descriptions as sentences.
 
     n1 cannot reach n3    ┐
     n2 marked n3 suspect  │
@@ -6,9 +6,9 @@
     n1 marked n3 down     │
     n2 marked n3 down     ┘
 
-An absence lasts until those who told it hear of the node again. Other events that say the same of
-the same thing belong together if they follow each other within a few seconds, however many others
-are between them.
+A node's outage lasts until the nodes that reported it see the node again. Other events are grouped
+if they have the same kind and subject and occur within a few seconds of each other, even if
+unrelated events come between them.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent
 ABSENCE = frozenset(("member_suspected", "member_down", "peer_unreachable"))
 RETURN = frozenset(("member_alive", "member_refuted", "peer_reachable"))
 TOGETHER_MS = 10_000
-"""Events that tell of one thing follow each other at least this fast."""
+"""The longest gap between consecutive events of a group."""
 
 _ABOUT = {
     "hint_stored": "target",
@@ -39,43 +39,43 @@ _ABOUT = {
     "fault_lifted": "fault",
     "quorum_changed": "mode",
 }
-"""Kind → the field that names what it is about. An event of another kind is a thing of its own."""
+"""The field that names the subject of each event kind. Unlisted kinds have no subject."""
 _WHATEVER = frozenset(("sibling_created", "siblings_settled"))
-"""Kinds that are told together, whatever key they are about."""
+"""Event kinds that are grouped regardless of which key they refer to."""
 
 Run = list[NodeEvent]
 
 
 class _Absence:
-    """The last absence of one node, and its return."""
+    """The events of one node's most recent outage and recovery."""
 
     def __init__(self) -> None:
         self.away: Run = []
         self.back: Run = []
         self.missing_for: set[str] = set()
-        """Who told the absence, and has not heard of the node since."""
+        """The nodes that reported the outage and have not seen the node since."""
 
     def run_of(self, event: NodeEvent) -> Run:
-        """The events that this one belongs to; a new list if it begins something."""
-        is_away = event.kind in ABSENCE
-        known = self.away if is_away else self.back
+        """Return the group that `event` belongs to, or an empty list if it starts a new group."""
+        is_outage = event.kind in ABSENCE
+        group = self.away if is_outage else self.back
         if event.node not in self.missing_for:
-            has_returned = is_away and any(one.node == event.node for one in self.back)
-            if not known or has_returned or not _is_soon(known, event):
-                known = []
-        if is_away:
-            if not known:
+            has_returned = is_outage and any(other.node == event.node for other in self.back)
+            if not group or has_returned or not _is_soon(group, event):
+                group = []
+        if is_outage:
+            if not group:
                 self.back = []
-            self.away = known
+            self.away = group
             self.missing_for.add(event.node)
         else:
-            self.back = known
+            self.back = group
             self.missing_for.discard(event.node)
-        return known
+        return group
 
 
 def member_of(event: NodeEvent) -> str:
-    """The node that an event says is away or back; "" if it is about something else."""
+    """Return the node that `event` reports as down or up, or "" for other kinds of events."""
     if event.kind not in ABSENCE | RETURN:
         return ""
     name = event.fields.get("member", event.fields.get("peer"))
@@ -83,29 +83,32 @@ def member_of(event: NodeEvent) -> str:
 
 
 def reason_in(run: Sequence[NodeEvent]) -> str:
-    """Why a node is missed, as the first one says that knows; "" if none does. A broken link says
-    more than the suspicion that follows from it."""
-    told = (event.fields.get(name) for name in ("reason", "because") for event in run)
-    return next((str(one) for one in told if one is not None), "")
+    """Return the first reported reason for an outage, or "" if no event gives one.
+
+    A broken link takes precedence, because it is more informative than the suspicion that it
+    causes.
+    """
+    reasons = (event.fields.get(name) for name in ("reason", "because") for event in run)
+    return next((str(reason) for reason in reasons if reason is not None), "")
 
 
 def incidents(events: Iterable[NodeEvent]) -> list[Run]:
-    """The events, with those that tell of one thing in one list, at the place of the first."""
-    told: list[Run] = []
-    absences: dict[str, _Absence] = {}
+    """Group related events, and return the groups in the order of their first events."""
+    groups: list[Run] = []
+    outages: dict[str, _Absence] = {}
     newest: dict[tuple[str, str], Run] = {}
     for event in events:
         if member := member_of(event):
-            run = absences.setdefault(member, _Absence()).run_of(event)
+            group = outages.setdefault(member, _Absence()).run_of(event)
         else:
             subject = _subject_of(event)
-            run = newest.get(subject, []) if subject else []
-            if subject and not (run and _is_soon(run, event)):
-                run = newest[subject] = []
-        if not run:
-            told.append(run)
-        run.append(event)
-    return told
+            group = newest.get(subject, []) if subject else []
+            if subject and not (group and _is_soon(group, event)):
+                group = newest[subject] = []
+        if not group:
+            groups.append(group)
+        group.append(event)
+    return groups
 
 
 def _is_soon(run: Run, event: NodeEvent) -> bool:
@@ -113,11 +116,11 @@ def _is_soon(run: Run, event: NodeEvent) -> bool:
 
 
 def _subject_of(event: NodeEvent) -> tuple[str, str] | None:
-    """What an event is about; None if it is a thing of its own."""
+    """Return the kind and subject by which `event` is grouped, or None if it stands alone."""
     if event.kind in _WHATEVER:
         return event.kind, ""
-    about = event.fields.get(_ABOUT.get(event.kind, ""))
-    return None if about is None else (event.kind, str(about))
+    subject = event.fields.get(_ABOUT.get(event.kind, ""))
+    return None if subject is None else (event.kind, str(subject))
 
 
 _SINGULAR = {
@@ -139,35 +142,35 @@ _HINT_DROP_REASONS = {
 }
 """Readable forms of the `reason` values of `hint_dropped`, which scripts may rely on."""
 LISTED_MAX = 6
-"""Of longer lists, only the beginning is named."""
+"""The number of items to show when a long list is abbreviated."""
 
 
 def plain_words(run: Sequence[NodeEvent]) -> str:
-    """Events that tell of one thing as one sentence, safe to print on a terminal."""
+    """Describe a group of related events in one sentence that is safe to print on a terminal."""
     last = run[-1]
     if len(run) > 1 and member_of(last):
         return printable(_absent_or_back(run))
-    told = _sentence(last)
-    others = {event.fields.get("key") for event in run} - {last.fields.get("key")}
+    sentence = _sentence(last)
+    other_keys = {event.fields.get("key") for event in run} - {last.fields.get("key")}
     nodes = {event.node for event in run} - {last.node}
-    if others:
-        told += f" and {counted(len(others), 'other key')}"
+    if other_keys:
+        sentence += f" and {counted(len(other_keys), 'other key')}"
     elif nodes:
-        told += f"  (also {listed_names(nodes)})"
+        sentence += f"  (also {listed_names(nodes)})"
     elif len(run) > 1:
-        told += f"  ({len(run)} events)"
-    return printable(told)
+        sentence += f"  ({len(run)} events)"
+    return printable(sentence)
 
 
 def _absent_or_back(run: Sequence[NodeEvent]) -> str:
-    """What several nodes say of one that is away, or back."""
-    member, tellers = member_of(run[0]), {event.node for event in run}
+    """Summarize several nodes' reports that a node is down or up."""
+    member, observers = member_of(run[0]), {event.node for event in run}
     if run[0].kind not in ABSENCE:
-        return f"{member} is up  (reported by {listed_names(tellers)})"
+        return f"{member} is up  (reported by {listed_names(observers)})"
     down = {event.node for event in run if event.kind == "member_down"}
     state = "down" if down else "suspect"
     reason = reason_in(run)
-    reporters = listed_names(down or tellers)
+    reporters = listed_names(down or observers)
     return f"{member} is {state}{reason and f': {reason}'}  (reported by {reporters})"
 
 
@@ -177,40 +180,43 @@ def listed_with_and(names: Sequence[str]) -> str:
 
 
 def _sentence(event: NodeEvent) -> str:
-    """An event of another release may have an unknown kind or fields. These are then listed."""
-    words = EVENT_KINDS.get(event.kind)
-    if words is not None:
+    """Describe one event, or list its raw fields if it does not match a known template.
+
+    An event from another release may have an unknown kind or different fields.
+    """
+    template = EVENT_KINDS.get(event.kind)
+    if template is not None:
         try:
-            said = {name: plain(value) for name, value in event.fields.items()}
+            values = {name: plain(value) for name, value in event.fields.items()}
             if event.kind == "hint_dropped":
-                said["reason"] = _HINT_DROP_REASONS.get(said["reason"], said["reason"])
+                values["reason"] = _HINT_DROP_REASONS.get(values["reason"], values["reason"])
             elif event.kind == "rebuild_started" and event.fields["partitions"] == 0:
-                words = "checked for ranges to rebuild ({reason}) and found none"
-            words = _COUNTED.sub(lambda match: _counted(match, event.fields), words)
-            return f"{event.node} {words.format_map({'generation': event.generation, **said})}"
+                template = "checked for ranges to rebuild ({reason}) and found none"
+            template = _COUNTED.sub(lambda match: _counted(match, event.fields), template)
+            return f"{event.node} {template.format_map({'generation': event.generation, **values})}"
         except KeyError:
             pass
     return f"{event.node}: {told_by(event)}"
 
 
 def _counted(match: re.Match[str], fields: Mapping[str, Any]) -> str:
-    """`{count} keys`, or `{count} key` if it is one."""
-    name, many = match.groups()
-    return f"{{{name}}} {_SINGULAR[many] if fields.get(name) == 1 else many}"
+    """Return the template `{count} keys`, or `{count} key` if the count is 1."""
+    name, plural = match.groups()
+    return f"{{{name}}} {_SINGULAR[plural] if fields.get(name) == 1 else plural}"
 
 
 def details_of(fields: Mapping[str, Any]) -> str:
-    """The fields of an event in one line, safe to print on a terminal."""
+    """Format an event's fields as one line that is safe to print on a terminal."""
     return printable(" ".join(f"{name}={_json(value)}" for name, value in fields.items()))
 
 
 def told_by(event: NodeEvent) -> str:
-    """An event in one line: its kind and its fields."""
+    """Format an event's kind and fields as one line."""
     return f"{printable(event.kind)}  {details_of(event.fields)}".rstrip()
 
 
 def plain(value: Any) -> str:
-    """A field of an event for a sentence."""
+    """Format a field's value for use in a sentence, abbreviating long lists."""
     if not isinstance(value, list):
         return str(value)
     rest = len(value) - LISTED_MAX

@@ -1,10 +1,10 @@
-"""Answers to questions that a picture raises, in sentences about this very cluster.
+"""Explanations for the dashboard's help, phrased in terms of the cluster being shown.
 
-* Why is this node suspected, and since when?
-* What do N, R and W mean together, for the setting in force?
-* What do the numbers in the clocks of a key say?
-* How did a Merkle comparison find this key?
-* Why do nodes run another version of kvctl, and how does that end?
+* Why is this node suspect, and since when?
+* What do the current values of N, R and W guarantee?
+* What do the counters in a key's vector clocks mean?
+* How did a Merkle tree comparison find this key?
+* Why do some nodes run a different version of kvctl, and how are they upgraded?
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Explanation(NamedTuple):
     sentences: tuple[str, ...]
 
 
-# ---------------------------------------------------------------- who is away
+# ---------------------------------------------------------------- node outages
 
 
 _CAUSES = {
@@ -47,14 +47,16 @@ _CAUSES = {
     ProcessWord.STOPPED: ("{} was stopped.", " Press R to start it."),
     ProcessWord.PAUSED: ("{} is paused and cannot respond.", " Press P to resume it."),
 }
-"""What happened, and what helps."""
+"""Templates for the cause and the remedy of each process state."""
 
 
 def explain_absence(
     view: ClusterView, name: str, condition: Condition, now_ms: int, *, can_act: bool = True
 ) -> Explanation | None:
-    """Why a node is suspect, down, paused or cut off; None if it is up or unknown. `can_act`:
-    whether the reader can do something about it here."""
+    """Explain why a node is suspect, down, paused or cut off. Return None if it is up or unknown.
+
+    Remedies are suggested only if `can_act` is true, which means that the dashboard is writable.
+    """
     if condition in (Condition.UP, Condition.UNKNOWN):
         return None
     sentences = (
@@ -67,30 +69,33 @@ def explain_absence(
 
 
 def _who_misses_it(view: ClusterView, name: str, now_ms: int) -> Iterator[str]:
-    told = _last_absence(view, name)
-    beliefs = beliefs_about(view, name)
-    doubters = [viewer for viewer, one in beliefs.items() if one.state in ("suspect", "down")]
-    if told and doubters:
-        reason, since_ms = reason_in(told), told[0].at_ms
+    outage = _last_absence(view, name)
+    liveness = beliefs_about(view, name)
+    suspecting = [
+        observer for observer, entry in liveness.items() if entry.state in ("suspect", "down")
+    ]
+    if outage and suspecting:
+        reason, since_ms = reason_in(outage), outage[0].at_ms
         yield (
-            f"{listed_names(doubters)} lost contact with {name} at {clock_time(since_ms)[:8]} "
+            f"{listed_names(suspecting)} lost contact with {name} at {clock_time(since_ms)[:8]} "
             f"({_ago(now_ms - since_ms)}){reason and f': {reason}'}."
         )
-    elif doubters:
-        yield f"{listed_names(doubters)} lost contact with {name} before the dashboard was opened."
-    elif beliefs:
+    elif suspecting:
+        observers = listed_names(suspecting)
+        yield f"{observers} lost contact with {name} before the dashboard was opened."
+    elif liveness:
         yield "The other nodes have not detected the failure yet."
-    if beliefs:
-        age_ms = min(one.age_ms for one in beliefs.values())
-        heard = clock_time(now_ms - age_ms)[:8]
-        yield f"The last heartbeat from {name} was seen at {heard} ({_ago(age_ms)})."
+    if liveness:
+        age_ms = min(entry.age_ms for entry in liveness.values())
+        last_heartbeat = clock_time(now_ms - age_ms)[:8]
+        yield f"The last heartbeat from {name} was seen at {last_heartbeat} ({_ago(age_ms)})."
 
 
 def _last_absence(view: ClusterView, name: str) -> list[NodeEvent]:
-    """The events that tell it; [] if the last that was told is that the node is back."""
-    about = [event for event in view.events if member_of(event) == name]
-    runs = incidents(about)
-    return next((run for run in reversed(runs) if run[0].kind in ABSENCE), [])
+    """Return the events of the node's most recent outage, or an empty list if it has had none."""
+    events = [event for event in view.events if member_of(event) == name]
+    groups = incidents(events)
+    return next((group for group in reversed(groups) if group[0].kind in ABSENCE), [])
 
 
 def _causes(view: ClusterView, name: str, can_act: bool) -> Iterator[str]:
@@ -99,14 +104,14 @@ def _causes(view: ClusterView, name: str, can_act: bool) -> Iterator[str]:
         cause, remedy = _CAUSES[node.process]
         yield cause.format(name) + remedy * can_act
     for fault in view.faults.values():
-        others = {one for link in fault.links if name in link for one in link} - {name}
+        others = {endpoint for link in fault.links if name in link for endpoint in link} - {name}
         if fault.cuts and others:
             cause = f"Fault {fault.id} cuts links between {name} and {listed_names(others)}."
             yield cause + f" Type :heal {fault.id} to remove it." * can_act
 
 
 def _rule(view: ClusterView, name: str) -> str:
-    """What has to happen before others take its place."""
+    """Describe the rule by which nodes mark a peer as suspect or down."""
     down = [row for row in view.beliefs.values() if name in row and row[name].state == "down"]
     if down:
         return (
@@ -124,16 +129,16 @@ def _ago(duration_ms: int) -> str:
     return f"{format_duration(max(1000, duration_ms // 1000 * 1000) / 1000)} ago"
 
 
-# ---------------------------------------------------------------- other versions
+# ---------------------------------------------------------------- version skew
 
 
 def other_versions(view: ClusterView) -> dict[str, str]:
-    """The nodes that run another version, and which."""
+    """Map each node that runs a different version of kvctl to that version."""
     return {name: node.version for name, node in view.nodes.items() if node.version}
 
 
 def explain_versions(view: ClusterView) -> Explanation | None:
-    """None if all nodes run this version, as far as is known."""
+    """Explain version skew, or return None if no node is known to run a different version."""
     others = other_versions(view)
     if not others:
         return None
@@ -159,28 +164,28 @@ _LEVELS = {
 
 
 def explain_quorum(quorum: QuorumConfig) -> Explanation:
-    """Whether a read meets the write before it, and why."""
+    """Explain whether the quorum settings guarantee that a read sees the preceding write."""
     n, r, w = quorum.n, quorum.r, quorum.w
-    told = [
+    sentences = [
         f"Each key is stored on N={n} {'node' if n == 1 else 'nodes'}. A write waits for W={w} of "
         f"the replicas, and a read waits for R={r}.",
-        *(one.text for one in explain(quorum).guarantees[:2]),
+        *(guarantee.text for guarantee in explain(quorum).guarantees[:2]),
     ]
     if isinstance(quorum, CenterQuorum) and quorum.level in _LEVELS:
-        told = [_LEVELS[quorum.level], "Run `kvctl config explain` for details."]
-    return Explanation(f"What do N={n}, R={r} and W={w} mean?", tuple(told))
+        sentences = [_LEVELS[quorum.level], "Run `kvctl config explain` for details."]
+    return Explanation(f"What do N={n}, R={r} and W={w} mean?", tuple(sentences))
 
 
-# ---------------------------------------------------------------- clocks
+# ---------------------------------------------------------------- vector clocks
 
 
 VERSIONS_MAX = 3
-"""Versions that are spoken of one by one."""
+"""The maximum number of siblings to describe individually."""
 KEY_WIDTH = 24
 
 
 def explain_siblings(conflict: KeyConflict) -> Explanation:
-    """What each version has seen, and why none is newer."""
+    """Explain which writes each sibling has seen, and why none supersedes the others."""
     return Explanation("How do I read a vector clock?", tuple(_siblings(conflict)))
 
 
@@ -188,19 +193,19 @@ def _siblings(conflict: KeyConflict) -> Iterator[str]:
     key, (node, count) = cut_middle(steady(conflict.key), KEY_WIDTH), conflict.versions[0].dot
     yield "A vector clock counts the writes to a key that each node has coordinated."
     yield f"{node}:{count} is write number {count} to {key} coordinated by {node}."
-    past = {one: seen for one, seen in common_past(conflict).items() if seen}
+    past = {actor: seen for actor, seen in common_past(conflict).items() if seen}
     if past:
-        counts = " ".join(f"{one}:{past[one]}" for one in sorted(past, key=natural_order))
+        counts = " ".join(f"{actor}:{past[actor]}" for actor in sorted(past, key=natural_order))
         yield f"All the siblings share the same history up to {counts}."
-    dots = [f"{node}:{count}" for node, count in (one.dot for one in conflict.versions)]
-    for at, dot in enumerate(dots[:VERSIONS_MAX]):
-        others = [*dots[:at], *dots[at + 1 :]][:VERSIONS_MAX]
+    dots = [f"{node}:{count}" for node, count in (version.dot for version in conflict.versions)]
+    for index, dot in enumerate(dots[:VERSIONS_MAX]):
+        others = [*dots[:index], *dots[index + 1 :]][:VERSIONS_MAX]
         yield f"Write {dot} had not seen {' or '.join(others)}."
     yield "One vector clock supersedes another if none of its counters is lower."
     yield "Each sibling includes a write that the others lack, so all of them are kept."
 
 
-# ---------------------------------------------------------------- comparisons
+# ---------------------------------------------------------------- Merkle tree comparisons
 
 
 KEYS_NAMED_MAX = 3
@@ -214,8 +219,11 @@ _PARTS = (
 def explain_comparison(
     pair: Pair, ring: PartitionMap, seen: LevelSeen | None, repair: NodeEvent | None
 ) -> Explanation:
-    """`seen`: the level that is shown, if it is known. `repair`: the event of the keys that were
-    merged last, if any were."""
+    """Explain how a pair of nodes finds the keys that differ.
+
+    `diff` is the tree level being displayed, if it has been fetched. `repair` is the pair's most
+    recent `keys_repaired` event, if any.
+    """
     return Explanation(
         f"How do {pair[0]} and {pair[1]} find the keys that differ?",
         (_PARTS, *_merged(pair, ring, repair), *_shown(seen)),
@@ -223,7 +231,7 @@ def explain_comparison(
 
 
 def path_to(pair: Pair, key: bytes, ring: PartitionMap) -> list[str]:
-    """The hashes on the way to a key, from the root down."""
+    """Return the names of the subtrees that contain `key`, from the root down."""
     leaf = ring.partition_of(key) * LEAVES_PER_PARTITION + leaf_of(key)
     return TreePosition(pair, Level.KEYS, leaf).path
 
@@ -234,14 +242,14 @@ def _shown(seen: LevelSeen | None) -> Iterator[str]:
     if seen.place.level is Level.ROOT and not seen.differing:
         yield "The root hashes match, so one small request shows that the nodes are in sync."
     leaf = seen.leaf or seen
-    for key in [one for one in leaf.keys if not one.is_equal][:KEYS_NAMED_MAX]:
+    for key in [entry for entry in leaf.keys if not entry.is_equal][:KEYS_NAMED_MAX]:
         first, second = (
-            "is missing" if one is None else f"has vector clock {one}" for one in key.clocks
+            "is missing" if clock is None else f"has vector clock {clock}" for clock in key.clocks
         )
-        one, other = leaf.place.pair
+        node, peer = leaf.place.pair
         yield (
-            f"Key {key.key} ({' > '.join(leaf.place.path)}) {first} on {one} and {second} on "
-            f"{other}."
+            f"Key {key.key} ({' > '.join(leaf.place.path)}) {first} on {node} and {second} on "
+            f"{peer}."
         )
 
 
@@ -249,11 +257,11 @@ def _merged(pair: Pair, ring: PartitionMap, repair: NodeEvent | None) -> Iterato
     if repair is None:
         return
     keys = repair.fields.get("keys")
-    names = [one for one in keys if isinstance(one, str)] if isinstance(keys, list) else []
-    at = clock_time(repair.at_ms)[:8]
+    names = [key for key in keys if isinstance(key, str)] if isinstance(keys, list) else []
+    repaired_at = clock_time(repair.at_ms)[:8]
     for name in names[:KEYS_NAMED_MAX]:
-        way = " > ".join(path_to(pair, name.encode(), ring))
-        yield f"Key {name} was repaired at {at} after the hashes differed along {way}."
+        path = " > ".join(path_to(pair, name.encode(), ring))
+        yield f"Key {name} was repaired at {repaired_at} after the hashes differed along {path}."
     more = int(repair.fields.get("count", len(names))) - len(names[:KEYS_NAMED_MAX])
     if more > 0:
         yield f"{counted(more, 'more key was', 'more keys were')} repaired at the same time."

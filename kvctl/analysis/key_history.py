@@ -1,14 +1,14 @@
-"""The history of one key, from the nodes' events: its writes, and what each had seen.
+"""The write history of one key, reconstructed from the nodes' events.
 
-For every stored write, a node records its dot, and a version vector of the writes that its client
-had seen. These show which write came before which, even if the machines' clocks are wrong:
+For every stored write, the coordinator logs its dot and a version vector of the writes that the
+client had seen. These establish causal order even if the hosts' clocks are wrong:
 
     n1:1 ───┐
             ├──▶ n1:2        n1:2 has seen both, so it replaced both
-    n3:1 ───┘                n3:1 had not seen n1:1, so the two stood side by side
+    n3:1 ───┘                n3:1 had not seen n1:1, so the two were siblings
 
-Some writes may be missing, because nodes record only a few events per second under load, and delete
-old event files. The history then says that the write is unknown.
+Some writes may be missing, because nodes log only a few events per second under load and delete old
+event files. The history points out such gaps.
 """
 
 from __future__ import annotations
@@ -26,29 +26,29 @@ Dot = tuple[str, int]
 
 
 class Write(msgspec.Struct, frozen=True, rename={"saw": "version", "is_sure": "sure"}):
-    """A put or delete that was stored, as the event `key_written` tells it."""
+    """A stored put or delete, as reported by a `key_written` event."""
 
     at_ms: int
     node: str
-    """Its coordinator."""
+    """The coordinator of the write."""
     op: str
     dot: Dot
     saw: Mapping[str, int]
-    """Node → the number of its writes of the key that this one had seen, itself included."""
+    """The write's version vector, including the write itself."""
     acked: tuple[str, ...]
     hinted: Mapping[str, str]
-    """Holder of a hint → its target."""
+    """The target of each hint, keyed by the node that stores the hint."""
     unseen: Sequence[tuple[str, int, int]] = ()
-    """(node, first, last) of writes that `saw` counts although this one had not seen them."""
+    """Ranges of writes, as (node, first, last), that `saw` covers but this write had not seen."""
     how: str = ""
-    """`overwrite`, `blind`, `context` or `restore`: what it should replace; "" if unknown."""
+    """The write mode: `overwrite`, `blind`, `context` or `restore`, or "" if unknown."""
     away: tuple[str, ...] = ()
-    """The owners that its coordinator could not reach."""
+    """The primary replicas that the coordinator could not reach."""
     is_sure: bool = True
-    """Whether it was acknowledged. If not, its client knows that the outcome is unknown."""
+    """Whether the write was acknowledged. If not, the client got an indeterminate outcome."""
 
     def has_seen(self, dot: Dot) -> bool:
-        """Whether the other write came before this one."""
+        """Return True if this write's causal context includes `dot`."""
         node, count = dot
         return self.saw.get(node, 0) >= count and not any(
             node == name and first <= count <= last for name, first, last in self.unseen
@@ -56,38 +56,38 @@ class Write(msgspec.Struct, frozen=True, rename={"saw": "version", "is_sure": "s
 
     @property
     def seen_count(self) -> int:
-        """Number of writes that it had seen, itself included."""
+        """The number of writes that this write had seen, including itself."""
         return sum(self.saw.values()) - sum(last - first + 1 for _, first, last in self.unseen)
 
 
 class Told(NamedTuple):
-    """A write and its effect on earlier ones."""
+    """A write and its effect on earlier versions."""
 
     write: Write
     replaced: tuple[Dot, ...]
-    """Versions that it had seen, and replaced."""
+    """The versions that the write had seen and therefore replaced."""
     beside: tuple[Write, ...]
-    """Writes that it had not seen. Their versions stay beside it as siblings."""
+    """The concurrent writes, whose versions remain as siblings."""
     seen: tuple[Dot, ...] = ()
-    """The last writes that it had seen, even if a write beside it had also replaced them."""
+    """The latest writes that it had seen, even if a concurrent write had already replaced them."""
 
 
 _ASKED_FOR = {
     "blind": "The client used --blind, which never replaces existing versions.",
     "context": "The client sent a stale causal context.",
 }
-"""Why a write replaced only versions that it had seen, if its client wanted that."""
+"""The explanation for each write mode in which the client itself caused the siblings."""
 
 
 def writes_in(events: Iterable[NodeEvent]) -> list[Write]:
-    """The writes in these events by time, but each after all writes that it had seen.
+    """Return the writes in `events`, sorted by time but always after the writes they had seen.
 
-    Time alone is not enough, because the clocks of machines differ. The number of writes seen is
-    not enough either: a blind put has always seen none.
+    Timestamps alone are not sufficient, because the clocks of different hosts can disagree. Neither
+    is the number of writes seen, because a blind put has never seen any.
     """
-    told = [_write(event) for event in events if event.kind == "key_written"]
+    writes = [_write(event) for event in events if event.kind == "key_written"]
     queues: dict[str, deque[Write]] = {}
-    for write in sorted(told, key=lambda write: write.dot[1]):
+    for write in sorted(writes, key=lambda write: write.dot[1]):
         queues.setdefault(write.dot[0], deque()).append(write)
     ordered = []
     while queues:
@@ -100,35 +100,37 @@ def writes_in(events: Iterable[NodeEvent]) -> list[Write]:
 
 
 def _counts_any(write: Write, others: Iterable[Write]) -> bool:
-    """Whether its version counts another one of these, which therefore came first."""
+    """Return True if the version vector of `write` covers any other write in `others`."""
     return any(
         other is not write and write.saw.get(other.dot[0], 0) >= other.dot[1] for other in others
     )
 
 
 def _write(event: NodeEvent) -> Write:
-    said = {**event.fields, "version": dict(event.fields["version"])}
-    return msgspec.convert({**said, "at_ms": event.at_ms, "node": event.node}, Write)
+    fields = {**event.fields, "version": dict(event.fields["version"])}
+    return msgspec.convert({**fields, "at_ms": event.at_ms, "node": event.node}, Write)
 
 
 def told(writes: Sequence[Write]) -> Iterator[Told]:
-    """Each write, with the versions that it replaced and those that it left beside it."""
-    alive: list[Write] = []
-    for number, write in enumerate(writes):
-        replaced = tuple(one.dot for one in alive if write.has_seen(one.dot))
-        beside = tuple(one for one in alive if not write.has_seen(one.dot))
-        seen = replaced or tuple(_last_seen(write, writes[:number]))
-        yield Told(write, replaced, beside, seen)
-        alive = [*beside, write]
+    """Yield each write with the versions that it replaced and those that it left as siblings."""
+    current: list[Write] = []
+    for index, write in enumerate(writes):
+        replaced = tuple(version.dot for version in current if write.has_seen(version.dot))
+        siblings = tuple(version for version in current if not write.has_seen(version.dot))
+        seen = replaced or tuple(_last_seen(write, writes[:index]))
+        yield Told(write, replaced, siblings, seen)
+        current = [*siblings, write]
 
 
 def _last_seen(write: Write, earlier: Sequence[Write]) -> list[Dot]:
-    """The writes that it had seen, without those that another one of them had seen."""
-    last: list[Write] = []
-    for one in reversed(earlier):  # a write comes after all that it had seen
-        if write.has_seen(one.dot) and not any(later.has_seen(one.dot) for later in last):
-            last.append(one)
-    return [one.dot for one in last]
+    """Return the earlier writes that `write` had seen, except ancestors of other such writes."""
+    latest: list[Write] = []
+    for candidate in reversed(earlier):  # a write sorts after every write that it had seen
+        if write.has_seen(candidate.dot) and not any(
+            later.has_seen(candidate.dot) for later in latest
+        ):
+            latest.append(candidate)
+    return [candidate.dot for candidate in latest]
 
 
 def sentence_of(one: Told) -> str:
@@ -162,7 +164,7 @@ def _facts(one: Told) -> Iterator[str]:
 
 
 def _why_unseen(write: Write, others: Sequence[Write]) -> list[str]:
-    """Why a write had not seen the others: its client's choice, a cut, or concurrent writes."""
+    """Explain why `write` had not seen `others`: the write mode, a network cut or a race."""
     if write.how != "overwrite":
         return [_ASKED_FOR[write.how]] if write.how in _ASKED_FOR else []
     if write.away and write.node in write.hinted:
@@ -172,10 +174,17 @@ def _why_unseen(write: Write, others: Sequence[Write]) -> list[str]:
 
 
 def _cut(write: Write, other: Write) -> str:
-    """`n1 could not reach n3 at the time.`, if n3 had the other write."""
-    had_it = {other.node, *other.acked}
-    away = sorted(had_it.intersection(write.away))
-    return f"{write.node} could not reach {' or '.join(away)} at the time." if away else ""
+    """Name the nodes that had `other` but that the coordinator of `write` could not reach.
+
+    Return "" if there were none.
+    """
+    holders = {other.node, *other.acked}
+    unreachable = sorted(holders.intersection(write.away))
+    return (
+        f"{write.node} could not reach {' or '.join(unreachable)} at the time."
+        if unreachable
+        else ""
+    )
 
 
 _BETWEEN = frozenset(
@@ -184,16 +193,16 @@ _BETWEEN = frozenset(
         *("tombstone_reaped", "clock_truncated", "copy_lost"),
     )
 )
-"""Kinds of events that tell what became of the copies between the writes."""
+"""The event kinds that describe what happened to a key's records between writes."""
 
 
 def other_sentence(event: NodeEvent) -> str:
-    """An event between the writes as a sentence; "" for events that `sentence_of` covers."""
+    """Describe an event that affected the key's replicas, or return "" for any other event."""
     return f"{plain_words([event])}." if event.kind in _BETWEEN else ""
 
 
 def name_of(dot: Dot) -> str:
-    """`n1:3`."""
+    """Format a dot, for example as `n1:3`."""
     return f"{dot[0]}:{dot[1]}"
 
 

@@ -1,8 +1,8 @@
-"""The recent load of the nodes in equal time steps: operations per second and their latency.
+"""Recent throughput and latency, aggregated into fixed time buckets.
 
-Nodes are asked every second, or every two seconds in quiet times. A step takes two seconds, so a
-step without an answer means that the node was away. Latencies are from a sample of the operations
-(`kvctl_node.coordinator.recent_operations`).
+Nodes are polled every second, or every two seconds when idle. A bucket spans two seconds, so an
+empty bucket means that the node was not responding. Latencies come from a sample of the operations
+(see `kvctl_node.coordinator.recent_operations`).
 """
 
 from __future__ import annotations
@@ -15,69 +15,74 @@ from kvctl.analysis.model.state import LoadSample
 
 STEP_MS = 2000
 RECENT_MS = 10_000
-"""The time that `recent_figures` covers."""
+"""The time window of `summarize_recent_load`."""
 
 
 class Step(NamedTuple):
-    """The load in one step."""
+    """The load during one time bucket."""
 
     rate: float | None = None
-    """Operations per second; None if no node answered."""
+    """Operations per second, or None if no node responded."""
     slowest_ms: float | None = None
-    """The highest latency; None if no node answered."""
+    """The maximum latency, or None if no node responded."""
     is_disturbed: bool = False
-    """Whether a fault was active, or a node was away."""
+    """Whether a fault was active or a node was not responding."""
 
 
 class Figures(NamedTuple):
-    """The load of the last seconds."""
+    """Throughput, latency and failures over the last `RECENT_MS`."""
 
     operations_per_s: float
     p50_ms: float | None
-    """None if there was no operation."""
+    """The median latency, or None if there were no operations."""
     p99_ms: float | None
     failed: int
-    """Number of failures in the sample."""
+    """The number of failed operations in the sample."""
 
 
 def steps_of(nodes: Sequence[Sequence[LoadSample]], now_ms: int, count: int) -> list[Step]:
-    """The last `count` complete steps of these nodes together, oldest first."""
+    """Return the combined load of `nodes` in the last `count` complete buckets, oldest first."""
     end = now_ms // STEP_MS
-    steps = [Step()] * count
+    buckets = [Step()] * count
     for samples in nodes:
-        by_step: dict[int, list[LoadSample]] = defaultdict(list)
+        by_bucket: dict[int, list[LoadSample]] = defaultdict(list)
         for sample in reversed(samples):
-            place = sample.at_ms // STEP_MS - end + count
-            if place < 0:
+            index = sample.at_ms // STEP_MS - end + count
+            if index < 0:
                 break
-            if place < count:
-                by_step[place].append(sample)
-        for place, found in by_step.items():
-            before = steps[place]
-            rate = sum(one.operations_per_s for one in found) / len(found)
-            steps[place] = Step(
+            if index < count:
+                by_bucket[index].append(sample)
+        for index, in_bucket in by_bucket.items():
+            before = buckets[index]
+            rate = sum(item.operations_per_s for item in in_bucket) / len(in_bucket)
+            buckets[index] = Step(
                 (before.rate or 0.0) + rate,
-                max(before.slowest_ms or 0.0, *(max(one.took_ms, default=0.0) for one in found)),
-                before.is_disturbed or any(one.is_disturbed for one in found),
+                max(
+                    before.slowest_ms or 0.0,
+                    *(max(item.took_ms, default=0.0) for item in in_bucket),
+                ),
+                before.is_disturbed or any(item.is_disturbed for item in in_bucket),
             )
-    return steps
+    return buckets
 
 
 def recent_figures(nodes: Sequence[Sequence[LoadSample]], now_ms: int) -> Figures:
-    """The load of these nodes together in the last ten seconds."""
+    """Summarize the combined load of `nodes` over the last `RECENT_MS`."""
     rate, took_ms, failed = 0.0, list[float](), 0
     for samples in nodes:
-        recent = [one for one in samples[-RECENT_MS // 1000 :] if one.at_ms > now_ms - RECENT_MS]
+        recent = [
+            sample for sample in samples[-RECENT_MS // 1000 :] if sample.at_ms > now_ms - RECENT_MS
+        ]
         if recent:
-            rate += sum(one.operations_per_s for one in recent) / len(recent)
-        for one in recent:
-            took_ms += one.took_ms
-            failed += one.failed
+            rate += sum(sample.operations_per_s for sample in recent) / len(recent)
+        for sample in recent:
+            took_ms += sample.took_ms
+            failed += sample.failed
     return Figures(rate, percentile(took_ms, 0.5), percentile(took_ms, 0.99), failed)
 
 
 def percentile(values: Iterable[float], share: float) -> float | None:
-    """The smallest value that this share of them does not exceed; None without values."""
+    """Return the quantile `fraction` (0 to 1) of `values`, or None if there are no values."""
     ordered = sorted(values)
     if not ordered:
         return None

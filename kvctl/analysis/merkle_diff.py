@@ -1,10 +1,10 @@
-"""Descends the Merkle trees of a pair of nodes, level by level.
+"""Level-by-level comparison of two nodes' Merkle trees.
 
-    root ──▶ groups of partitions ──▶ partitions ──▶ leaves ──▶ keys
+    root ──▶ groups of ranges ──▶ ranges ──▶ leaves ──▶ keys
 
-Both nodes are asked for the hashes of the same children. If the hashes of a child are equal,
-everything below it is equal. A `TreePosition` is a position in the tree, and a `LevelSeen` has the
-answers of the two nodes about it.
+Both nodes are queried for the hashes of the same children. If a child's hashes match, its entire
+subtree matches. A `TreePosition` identifies a position in the tree, and a `LevelDiff` holds both
+nodes' responses for that position.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from kvctl_node.ring.partitioner import GROUP_PARTITIONS, LEAVES_PER_PARTITION
 
 HASH_DIGITS = 32
 EMPTY_HASH = "0" * HASH_DIGITS
-"""Of a partition or a leaf, which is the XOR of the hashes of its keys."""
+"""The hash of an empty range or leaf, whose hash is the XOR of its keys' hashes."""
 
 Pair = tuple[str, str]
 
 
 class Level(IntEnum):
-    """The levels of the tree. The numbers are those of the nodes' protocol; keys come last."""
+    """A level of the tree. The values match the node protocol, with `KEYS` added at the end."""
 
     ROOT = 0
     GROUPS = 1
@@ -35,32 +35,32 @@ class Level(IntEnum):
 
 
 _SIZES = (1, 1, sys.maxsize, GROUP_PARTITIONS, LEAVES_PER_PARTITION)
-"""How many parents of each level have a common one; all groups have the root."""
+"""For each level, the divisor that maps a position's `parent` to the parent one level up."""
 
 
 class TreePosition(NamedTuple):
-    """A position in the tree of a pair: the level listed, and its parent."""
+    """A position in a node pair's tree: a level, and the parent whose children are listed."""
 
     pair: Pair
     level: Level = Level.ROOT
     parent: int = 0
-    """Number of the group, partition or leaf; 0 above these."""
+    """The index of the parent group, range or leaf, or 0 at the top two levels."""
 
     def entered(self, child: int) -> TreePosition | None:
-        """One level down, into a child; None below the keys."""
+        """Return the position inside `child`, or None if this is the key level."""
         if self.level is Level.KEYS:
             return None
         return TreePosition(self.pair, Level(self.level + 1), child)
 
     def left(self) -> TreePosition | None:
-        """One level up; None above the root."""
+        """Return the position one level up, or None if this is the root."""
         if self.level is Level.ROOT:
             return None
         return TreePosition(self.pair, Level(self.level - 1), self.parent // _SIZES[self.level])
 
     @property
     def path(self) -> list[str]:
-        """The path from the root, in words."""
+        """The names of the subtrees from the root to this position."""
         above = self.left()
         if above is None or above.level is Level.ROOT:
             return ["root"]
@@ -68,7 +68,7 @@ class TreePosition(NamedTuple):
 
 
 def child_name(level: Level, number: int) -> str:
-    """The name of a child on this level."""
+    """Return the display name of child `number` on `level`."""
     if level is Level.ROOT:
         return "root"
     if level is Level.GROUPS:
@@ -80,24 +80,24 @@ def child_name(level: Level, number: int) -> str:
 
 
 class Child(NamedTuple):
-    """A subtree at both nodes."""
+    """The hashes of the same subtree on both nodes."""
 
     number: int
     hashes: tuple[str, str]
 
     @property
     def is_equal(self) -> bool:
-        """Whether nothing below can differ."""
+        """Whether the subtree is identical on both nodes."""
         return self.hashes[0] == self.hashes[1]
 
     @property
     def is_empty(self) -> bool:
-        """Whether it is a partition or a leaf without keys, at both nodes."""
+        """Whether this is a range or leaf that has no keys on either node."""
         return self.hashes == (EMPTY_HASH, EMPTY_HASH)
 
 
 class KeySeen(NamedTuple):
-    """A key of a leaf: its digest and clock at both nodes; None if a node lacks it."""
+    """A key's digest and vector clock on both nodes, with None where a node lacks the key."""
 
     key: str
     digests: tuple[str | None, str | None]
@@ -105,51 +105,51 @@ class KeySeen(NamedTuple):
 
     @property
     def is_equal(self) -> bool:
-        """Whether both copies are equal."""
+        """Whether both nodes store the same record."""
         return self.digests[0] == self.digests[1]
 
 
 class LevelSeen(NamedTuple):
-    """The answers of both nodes about a position."""
+    """Both nodes' hashes or keys at one position in the tree."""
 
     place: TreePosition
     children: tuple[Child, ...] = ()
     keys: tuple[KeySeen, ...] = ()
     problem: str = ""
-    """Why there is nothing to compare, or ""."""
+    """Why the comparison is unavailable, or ""."""
     leaf: LevelSeen | None = None
-    """The first leaf below it that differs, if it was looked up."""
+    """The first differing leaf below this position, if it has been fetched."""
 
     @property
     def first_differing(self) -> TreePosition | None:
-        """The first child that differs; None if there is none, or if these are keys."""
-        different = (one.number for one in self.children if not one.is_equal)
+        """The position of the first child that differs, or None if no child does."""
+        different = (child.number for child in self.children if not child.is_equal)
         number = next(different, None)
         return None if number is None else self.place.entered(number)
 
     @property
     def differing(self) -> int:
-        """Number of listed items that differ."""
-        return sum(not one.is_equal for one in self.children) + sum(
-            not one.is_equal for one in self.keys
+        """The number of children or keys that differ."""
+        return sum(not item.is_equal for item in self.children) + sum(
+            not item.is_equal for item in self.keys
         )
 
 
 def with_leaf(seen: LevelSeen, look_up: Callable[[TreePosition], LevelSeen]) -> LevelSeen:
-    """The same level with the first leaf below it that differs. Each level is looked up once."""
+    """Return `diff` with the first differing leaf below it attached, using one lookup per level."""
     below = seen
-    while (place := below.first_differing) is not None:
-        below = look_up(place)
+    while (position := below.first_differing) is not None:
+        below = look_up(position)
     return seen._replace(leaf=below) if below.keys and below is not seen else seen
 
 
 def children_of(answers: Sequence[HashesAnswer]) -> tuple[Child, ...]:
-    """The children in both nodes' answers to `merkle_hashes`, in order.
+    """Pair up the children in both nodes' `merkle_hashes` responses, in order.
 
-    While the nodes have different rings, they may list different children. Only those that both
-    list are compared.
+    Nodes that temporarily have different rings may list different children. Only the children that
+    both nodes list are compared.
     """
-    first, second = (_hashes(answer) for answer in answers)
+    first, second = (_hashes(response) for response in answers)
     return tuple(
         Child(number, (first[number], second[number])) for number in first if number in second
     )
@@ -158,27 +158,27 @@ def children_of(answers: Sequence[HashesAnswer]) -> tuple[Child, ...]:
 def _hashes(answer: HashesAnswer) -> dict[int, str]:
     digits = answer.hashes
     return {
-        child: digits[at : at + HASH_DIGITS]
-        for child, at in zip(answer.children, range(0, len(digits), HASH_DIGITS), strict=True)
+        child: digits[offset : offset + HASH_DIGITS]
+        for child, offset in zip(answer.children, range(0, len(digits), HASH_DIGITS), strict=True)
     }
 
 
 def keys_of(listings: Sequence[Sequence[KeyRow]]) -> tuple[KeySeen, ...]:
-    """The keys in both nodes' answers to `merkle_keys`, those that differ first."""
+    """Pair up the keys in both nodes' `merkle_keys` responses, with differing keys first."""
     first, second = (
-        {one.key.decode("utf-8", "backslashreplace"): one for one in listing}
+        {row.key.decode("utf-8", "backslashreplace"): row for row in listing}
         for listing in listings
     )
-    seen = []
+    diffs = []
     for key in sorted(first.keys() | second.keys()):
-        one, other = first.get(key), second.get(key)
-        digests = (one.digest if one else None, other.digest if other else None)
-        seen.append(KeySeen(key, digests, (_clock(one), _clock(other))))
-    return tuple(sorted(seen, key=lambda it: it.is_equal))
+        row, peer_row = first.get(key), second.get(key)
+        digests = (row.digest if row else None, peer_row.digest if peer_row else None)
+        diffs.append(KeySeen(key, digests, (_clock(row), _clock(peer_row))))
+    return tuple(sorted(diffs, key=lambda diff: diff.is_equal))
 
 
 def _clock(said: KeyRow | None) -> str | None:
-    """`n1:3 n2:1`, and the dots of the versions if there are several."""
+    """Format a vector clock such as `n1:3 n2:1`, adding the dots if the key has siblings."""
     if said is None:
         return None
     text = " ".join(f"{node}:{count}" for node, count in said.clock)

@@ -1,9 +1,9 @@
-"""The plan of a network partition: groups of nodes, single links, and the command for it.
+"""A planned network partition, and the command that applies it.
 
-Every node is in one of the groups 1 to 9, or in none. A node in no group is a bridge: it keeps its
-links to all others. Links between groups are cut. Single directed links can then be cut or
-restored, for example for a one-way cut. A plan is immutable: each change returns a new plan, so the
-dashboard can show what it would do.
+Each node belongs to one of the groups 1 to 9, or to none. Links between different groups are cut. A
+node without a group is a bridge and keeps its links to all other nodes. Individual directed links
+can then be toggled, for example to make a one-way cut. Plans are immutable: every edit returns a
+new plan, whose effects the dashboard can preview.
 """
 
 from __future__ import annotations
@@ -23,50 +23,55 @@ Link = tuple[str, str]
 
 
 class PartitionPlan(NamedTuple):
-    """The group of each node, and the single links that differ from the groups."""
+    """An assignment of nodes to groups, with overrides for individual links."""
 
     groups: Mapping[str, int]
-    """By node; `BRIDGE` for none."""
+    """The group of each node, or `BRIDGE` if it has none."""
     turned: frozenset[Link] = frozenset()
-    """Directed links that are cut although the groups keep them, or the reverse."""
+    """The directed links whose state is the opposite of what the groups imply."""
 
     @property
     def names(self) -> tuple[str, ...]:
-        """All nodes."""
+        """The names of all nodes."""
         return tuple(self.groups)
 
     def with_group(self, name: str, group: int) -> PartitionPlan:
-        """The plan with a node in another group. Changes of single links are kept."""
+        """Return a plan with the node in `group`, keeping any toggled links."""
         return self._replace(groups={**self.groups, name: group})
 
     def moved(self, name: str, by: int) -> PartitionPlan:
-        """The plan with a node in the next group. After the last group come a new one, the bridge,
-        and group 1."""
-        others = [group for one, group in self.groups.items() if one != name]
+        """Return a plan with the node moved forward or backward by `by` groups.
+
+        The cycle runs through the existing groups, one new group, and the bridge.
+        """
+        others = [group for node, group in self.groups.items() if node != name]
         highest = min(GROUPS_MAX, max(others, default=BRIDGE) + 1)
         return self.with_group(name, (self.groups[name] + by) % (highest + 1))
 
     def with_turned(self, link: Link) -> PartitionPlan:
-        """The plan with one link cut, or restored if it was cut."""
+        """Return a plan with `link` cut, or restored if it was cut."""
         return self._replace(turned=self.turned ^ {link})
 
     def cuts(self, link: Link) -> bool:
-        """Whether the plan cuts this link."""
-        one, other = (self.groups[name] for name in link)
-        is_between_groups = BRIDGE not in (one, other) and one != other
+        """Return True if the plan cuts `link`."""
+        source, target = (self.groups[name] for name in link)
+        is_between_groups = BRIDGE not in (source, target) and source != target
         return is_between_groups != (link in self.turned)
 
     def links(self) -> frozenset[Link]:
-        """All directed links that the plan cuts."""
+        """Return all directed links that the plan cuts."""
         return frozenset(link for link in permutations(self.groups, 2) if self.cuts(link))
 
     def sides(self) -> list[list[str]]:
-        """The nodes of each group, in order."""
+        """Return the nodes of each group, in group order."""
         groups = sorted(set(self.groups.values()) - {BRIDGE})
-        return [[name for name, one in self.groups.items() if one == group] for group in groups]
+        return [
+            [name for name, assigned in self.groups.items() if assigned == group]
+            for group in groups
+        ]
 
     def words(self) -> tuple[str, ...]:
-        """The equivalent command, without `kvctl`; () if nothing is cut."""
+        """Return the equivalent `kvctl` arguments, or an empty tuple if no link is cut."""
         if not self.links():
             return ()
         if not self.turned:
@@ -78,7 +83,7 @@ class PartitionPlan(NamedTuple):
 
 
 def whole(names: Iterable[str]) -> PartitionPlan:
-    """A plan without cuts: all nodes are in the first group."""
+    """Return a plan with all nodes in group 1 and no links cut."""
     return PartitionPlan(dict.fromkeys(names, 1))
 
 
@@ -87,14 +92,14 @@ def _against_the_rest(names: Iterable[str], first: Sequence[str]) -> PartitionPl
 
 
 def _bridge(names: Sequence[str], node: str) -> PartitionPlan:
-    """Two halves that cannot reach each other, and one node that reaches both."""
+    """Return a plan with two separated halves and `node` as the bridge between them."""
     others = [name for name in names if name != node]
     halves = _against_the_rest(others, others[: len(others) // 2]).groups
     return PartitionPlan({name: halves.get(name, BRIDGE) for name in names})
 
 
 def _random(names: Sequence[str], rng: Random) -> PartitionPlan:
-    """Two random sides, neither of them empty."""
+    """Return a plan with two random, non-empty sides."""
     shuffled = rng.sample(list(names), len(names))
     return _against_the_rest(names, shuffled[: rng.randint(1, max(1, len(names) - 1))])
 
@@ -107,4 +112,4 @@ PRESETS: dict[str, Callable[[Sequence[str], str, Random], PartitionPlan]] = {
     "random": lambda names, node, rng: _random(names, rng),
     "clear": lambda names, node, rng: whole(names),
 }
-"""Plans by name, for these nodes; two of them are about the chosen one."""
+"""Plan factories by name. Only `isolate one` and `bridge` use the selected node."""

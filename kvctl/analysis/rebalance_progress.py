@@ -1,4 +1,4 @@
-"""The partitions that move during a change of members, and the time left."""
+"""Streaming progress during a topology change."""
 
 from __future__ import annotations
 
@@ -9,23 +9,23 @@ from kvctl.cluster.membership.progress import changes_document
 
 
 class Moves(NamedTuple):
-    """The progress of a change of members."""
+    """The work that remains in a topology change."""
 
     partitions: frozenset[int]
-    """Partitions with a new owner that does not hold all keys yet."""
+    """The ranges that are still being streamed to a new replica."""
     keys_left: int
-    """Estimated number of keys that the new owners lack, as far as they answer."""
+    """The estimated number of keys still to be streamed to the responding nodes."""
     left_ms: int | None
-    """Estimated time left; None if unknown."""
+    """The estimated time remaining, or None if unknown."""
 
 
 def moves_in(view: ClusterView) -> Moves | None:
-    """The current moves; None if members do not change."""
+    """Return the progress of the pending topology change, or None if there is none."""
     if not view.changes:
         return None
     document = changes_document(view.changes, tuple(view.nodes))
     return Moves(
-        frozenset(one for said in view.changes.values() for one in said.lacking),
-        sum(one.keys_left or 0 for one in document.nodes),
+        frozenset(item for report in view.changes.values() for item in report.lacking),
+        sum(item.keys_left or 0 for item in document.nodes),
         document.eta_ms,
     )

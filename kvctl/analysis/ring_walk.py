@@ -1,4 +1,4 @@
-"""Walks from a key's position on the ring clockwise to its owners and their stand-ins."""
+"""The clockwise walk from a key's token to its primary replicas and fallback nodes."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from kvctl_node.ring.preference_list import Slot, walk
 
 
 class KeyWalk(NamedTuple):
-    """The owners and stand-ins of one key."""
+    """The primary replicas and fallback nodes of one key."""
 
     key: str
     partition: int
     primaries: tuple[str, ...]
     fallbacks: tuple[str, ...]
-    """The next stand-ins, clockwise."""
+    """The fallback nodes that are not currently in use, in clockwise order."""
     slots: tuple[Slot, ...]
-    """The nodes that would store a write now, as seen from the largest side."""
+    """The nodes that would store a write coordinated on the largest side of the network."""
 
 
 def walk_key(view: ClusterView, key: str) -> KeyWalk | None:
-    """Walk the current ring for a key; None if no ring is known."""
+    """Locate `key` on the current ring, or return None if the ring is not known yet."""
     ring = view.ring
     if ring is None:
         return None
@@ -31,15 +31,15 @@ def walk_key(view: ClusterView, key: str) -> KeyWalk | None:
     sides = reach_of(serving_nodes(view), cut_links(view)).values()
     usable: frozenset[str] = max(sides, key=len, default=frozenset())
     unreachable = [name for name in ring.members if name not in usable]
-    centers = {name: node.declared.dc for name, node in view.nodes.items()}
-    slots = walk(preference, unreachable, centers)
+    node_dcs = {name: node.declared.dc for name, node in view.nodes.items()}
+    slots = walk(preference, unreachable, node_dcs)
     if view.quorum.mode == "strict":
-        slots = [Slot(one.primary, None if one.hinted else one.node) for one in slots]
-    standing_in = {slot.node for slot in slots if slot.hinted}
+        slots = [Slot(slot.primary, None if slot.hinted else slot.node) for slot in slots]
+    active_fallbacks = {slot.node for slot in slots if slot.hinted}
     return KeyWalk(
         key,
         partition,
         preference.primaries,
-        tuple(name for name in preference.fallbacks if name not in standing_in),
+        tuple(name for name in preference.fallbacks if name not in active_fallbacks),
         tuple(slots),
     )

@@ -1,16 +1,16 @@
-"""Compares the clocks of siblings: their common past, and the writes that make them concurrent.
+"""Comparison of siblings: their common history, and the writes that make them concurrent.
 
-The store keeps one clock for all versions of a key, and for each version a dot, which names its
-write. So every version consists of the common past (all writes that were replaced) and its own dot:
+The store keeps one vector clock per key and one dot per version, which identifies the version's
+write. A version's history is therefore the common past (all replaced writes) plus its own dot:
 
     n1  ■ ■ ◆        n1  ■ ■ ·
     n2  ■ ·          n2  ■ ◆          past {n1: 2, n2: 1}, versions n1:3 and n2:2
 
-A version dominates another if it has seen every write that the other has. Here neither does,
-because neither has seen the other's dot.
+A version dominates another if it has seen every write that the other has seen. Here neither
+dominates, because neither has seen the other's dot.
 
-Two writes through one node may be siblings, too: past {n1: 2}, versions n1:3 and n1:4, where the
-clock of the second has a gap at 3.
+Two writes with the same coordinator can also be siblings. With past {n1: 2} and versions n1:3 and
+n1:4, the second version's clock has a gap at 3.
 """
 
 from __future__ import annotations
@@ -25,29 +25,29 @@ from kvctl.text.node_names import natural_order
 
 
 class ClockEntry(NamedTuple):
-    """One node's entry in the clock of one version."""
+    """One node's entry in a sibling's vector clock."""
 
     node: str
     past: int
-    """Writes 1 to `past` are common to all versions."""
+    """The highest counter that all siblings have seen."""
     own: int | None
-    """The version's own write, if this node coordinated it."""
+    """The counter of the sibling's own write, or None if another node coordinated that write."""
     top: int
-    """The highest write of any version."""
+    """The highest counter in any sibling."""
 
     @property
     def breaks_dominance(self) -> bool:
-        """Whether this entry has the write that the other versions have not seen."""
+        """Whether this entry contains the write that the other siblings have not seen."""
         return self.own is not None
 
     @property
     def counter(self) -> int:
-        """The entry as a version vector shows it."""
+        """The counter as it would appear in a plain version vector."""
         return self.past if self.own is None else self.own
 
 
 def common_past(conflict: KeyConflict) -> dict[str, int]:
-    """Node → the number of its writes that every version has seen."""
+    """Map each node to the number of its writes that every sibling has seen."""
     past = dict(conflict.clock)
     for version in conflict.versions:
         node, count = version.dot
@@ -56,7 +56,7 @@ def common_past(conflict: KeyConflict) -> dict[str, int]:
 
 
 def clock_of(conflict: KeyConflict, place: int) -> list[ClockEntry]:
-    """The clock of the version with index `place`: one entry for each node, by name."""
+    """Return the vector clock of the sibling at `index`, sorted by node name."""
     past = common_past(conflict)
     tops = dict(conflict.clock)
     for version in conflict.versions:
@@ -70,9 +70,10 @@ def clock_of(conflict: KeyConflict, place: int) -> list[ClockEntry]:
 
 
 def bar(entry: ClockEntry, width: int, signs: tuple[str, str, str]) -> str:
-    """An entry as a line of at most `width` characters: signs for seen, own and unseen writes.
+    """Draw a clock entry with one character per write, in at most `width` characters.
 
-    Each character is a write. Of a long history only the end is shown, after a `<`.
+    `glyphs` are the characters for seen, own and unseen writes. If the history is too long, its
+    beginning is replaced by `<`.
     """
     seen, own, unseen = signs
     first = max(1, entry.top - width + 1)
@@ -84,10 +85,10 @@ def bar(entry: ClockEntry, width: int, signs: tuple[str, str, str]) -> str:
 
 
 def newest_of(conflict: KeyConflict) -> VersionSeen | None:
-    """The version that was written last; None if unknown.
+    """Return the most recently written sibling, or None if the order is unknown.
 
-    The writes of one coordinator are ordered by their count. For several coordinators, the time of
-    each write must be known.
+    Writes from a single coordinator are ordered by counter. With several coordinators, every write
+    must have a timestamp.
     """
     versions = conflict.versions
     if len({version.dot[0] for version in versions}) == 1:
@@ -98,21 +99,21 @@ def newest_of(conflict: KeyConflict) -> VersionSeen | None:
 
 
 class SharedParts(NamedTuple):
-    """The common parts of the values of all versions."""
+    """The text that all siblings' values have in common."""
 
     lines: frozenset[str]
     begin: int = 0
-    """Number of common characters at the beginning, if each value is a single line."""
+    """The length of the common prefix, if every value is a single line."""
     end: int = 0
-    """The same at the end."""
+    """The length of the common suffix, if every value is a single line."""
 
     def difference(self, line: str) -> tuple[int, int]:
-        """The start and end of the part of a line that is not common to all values."""
+        """Return the start and end of the span of `line` that differs between siblings."""
         return (0, 0) if line in self.lines else (self.begin, len(line) - self.end)
 
 
 def shared_parts(conflict: KeyConflict) -> SharedParts:
-    """Compare the values of all versions; tombstones have none."""
+    """Find the text common to all siblings, ignoring tombstones."""
     values = [version.value for version in conflict.versions if version.value is not None]
     if not values:
         return SharedParts(frozenset())
@@ -124,33 +125,32 @@ def shared_parts(conflict: KeyConflict) -> SharedParts:
 
 
 def _shared_length(texts: Sequence[str]) -> int:
-    """Length of the common prefix."""
     same = takewhile(lambda characters: len(set(characters)) == 1, zip(*texts, strict=False))
     return sum(1 for _ in same)
 
 
 def joined_lines(values: Sequence[bytes]) -> bytes:
-    """Merge texts line by line: each line stands in the result as often as in the value that has it
-    most often.
+    """Merge values as a multiset union of their lines.
 
-    For example `a b` and `b c c`, one letter a line, become `a b c c`. First come the lines of the
-    first value, then what each other value has in addition. Lines are compared byte by byte. The
-    result ends with a line feed if any value does, or if its last line is empty. A single value
-    stays as it is.
+    Each line appears as many times as in the value that contains it most often. For example, with
+    one letter per line, `a b` and `b c c` merge to `a b c c`. The first value's lines come first,
+    followed by the additional lines of each later value. Lines are compared bytewise. The result
+    ends with a newline if any value does or if its last line is empty. A single value is returned
+    unchanged.
     """
-    joined: list[bytes] = []
+    merged: list[bytes] = []
     counts: Counter[bytes] = Counter()
     for value in values:
-        own: Counter[bytes] = Counter()
+        value_counts: Counter[bytes] = Counter()
         for line in _lines(value):
-            own[line] += 1
-            if own[line] > counts[line]:
+            value_counts[line] += 1
+            if value_counts[line] > counts[line]:
                 counts[line] += 1
-                joined.append(line)
-    if not joined:
+                merged.append(line)
+    if not merged:
         return b""
-    ends = not joined[-1] or any(value.endswith(b"\n") for value in values)
-    return b"\n".join(joined) + (b"\n" if ends else b"")
+    has_newline = not merged[-1] or any(value.endswith(b"\n") for value in values)
+    return b"\n".join(merged) + (b"\n" if has_newline else b"")
 
 
 def _lines(value: bytes) -> list[bytes]:

@@ -1,6 +1,7 @@
-"""Drawings of a view in characters.
+"""Diagrams of the cluster's state and events.
 
-* `ring_raster`: the ring of partitions. `sparkline`: a figure over time.
-* `space_time`: events in time, a column for each node. `sequence_diagram`: the same in Mermaid's
-  notation.
+* `ring_raster`: the token ring in character cells.
+* `sparkline`: a metric over time.
+* `space_time`: events over time with a column per node, as text or SVG.
+* `sequence_diagram`: the same events in Mermaid notation.
 """

@@ -1,20 +1,21 @@
-"""A ring drawn in character cells: which partition each half of a cell shows.
+"""Geometry for drawing the token ring in character cells.
 
-A cell is about twice as high as wide, so each is split into an upper and a lower half, and a
-half-block character shows two colours. Pixels are therefore about square, and a ring of height h
-cells is 2h pixels across. Position 0 of the ring is at the top; positions grow clockwise.
+A cell is about twice as tall as it is wide, so each cell is split into an upper and a lower pixel,
+which a half-block character shows in two colors. Pixels are therefore roughly square, and a ring
+that is h cells tall is 2h pixels across. Position 0 is at the top, and positions increase
+clockwise.
 
-        ▄▄████▄▄        pixel (x, y) ──▶ angle ──▶ position 0..1 ──▶ partition
+        ▄▄████▄▄        pixel (x, y) ──▶ angle ──▶ position 0..1 ──▶ range
       ██▀      ▀██
       ██▄      ▄██      None: not on the ring
         ▀▀████▀▀
 
-Lines inside the ring are finer: they consist of braille characters, with two by four dots each.
+Lines inside the ring use braille characters, which have a finer resolution of two by four dots.
 
-Neighbouring partitions have different owners. If a ring of 1,024 partitions were drawn in its own
-order on a hundred pixels, a dead node would show as scattered dots. So the partitions are sorted
-by their primary owner, then by their other replicas (`arcs_of`). Each node has one arc, and a dead
-node shows as a few whole pieces of the others.
+Adjacent ranges have different replicas. If 1,024 ranges were drawn in token order on a hundred
+pixels, a dead node would appear as scattered dots. `layout_arcs` therefore sorts the ranges by
+their first replica and then by the others. Each node gets one arc, and a dead node also shows up as
+a few contiguous segments of the other arcs.
 """
 
 from __future__ import annotations
@@ -32,17 +33,17 @@ THICKNESS = 0.34
 """Thickness of the ring, as a fraction of its radius."""
 
 LINE_DEPTH_MAX = 0.5
-"""How near a line inside the ring comes to its middle, which has text."""
+"""How far a line may curve toward the text at the center, as a fraction of the inner radius."""
 _DOTS = ((0x01, 0x08), (0x02, 0x10), (0x04, 0x20), (0x40, 0x80))
 """The dots of a braille character, row by row, as offsets from U+2800."""
 
 Raster = tuple[tuple[tuple[float | None, float | None], ...], ...]
-"""Rows of cells; each cell is (position of the upper pixel, position of the lower)."""
+"""Rows of cells, each holding the ring positions of its upper and lower pixel."""
 
 
 @lru_cache(maxsize=16)
 def ring_raster(width: int, height: int) -> Raster:
-    """The largest centred ring that fits into `width` x `height` cells. Positions are 0 to 1."""
+    """Rasterize the largest centered ring that fits in `width` by `height` cells."""
     pixels = min(width, 2 * height)
     radius = pixels / 2
     center_x, center_y = width / 2, float(height)
@@ -61,12 +62,12 @@ def ring_raster(width: int, height: int) -> Raster:
 
 
 def ring_strip(width: int) -> list[float]:
-    """The ring as one line: the position in the middle of each cell."""
+    """Unroll the ring into one row and return the ring position at the center of each cell."""
     return [(x + 0.5) / width for x in range(width)]
 
 
 def partition_at(position: float, partitions: int) -> int:
-    """The partition at a position of the ring."""
+    """Return the index of the range at a ring position between 0 and 1."""
     return min(partitions - 1, int(position * partitions))
 
 
@@ -74,74 +75,77 @@ def partition_at(position: float, partitions: int) -> int:
 def inner_line(
     start: float, end: float, width: int, height: int
 ) -> tuple[tuple[tuple[int, int], str], ...]:
-    """A line inside the ring, from one position to another, around the middle.
+    """Draw a line inside the ring from `start` to `end`, curving around the center.
 
-    Returns ((column, row), braille character) for each cell of the line.
+    Return a `((column, row), braille character)` pair for each cell of the line.
     """
-    way = (end - start + 0.5) % 1 - 0.5
-    depth = min(LINE_DEPTH_MAX, 1.5 * abs(way))
+    sweep = (end - start + 0.5) % 1 - 0.5
+    depth = min(LINE_DEPTH_MAX, 1.5 * abs(sweep))
     dots: dict[tuple[int, int], int] = defaultdict(int)
     steps = 4 * (width + height)
     for step in range(steps + 1):
-        part = step / steps
-        x, y = _inner_point(start + way * part, depth * math.sin(math.pi * part), width, height)
+        progress = step / steps
+        x, y = _inner_point(
+            start + sweep * progress, depth * math.sin(math.pi * progress), width, height
+        )
         dots[int(x), int(y / 2)] |= _DOTS[int(2 * y) % 4][int(2 * x) % 2]
     return tuple((cell, chr(0x2800 + code)) for cell, code in dots.items())
 
 
 def inner_label(position: float, length: int, width: int, height: int) -> tuple[int, int]:
-    """The (column, row) where a text of `length` cells begins, inside the ring at a position."""
+    """Return the column and row at which a label of `length` cells starts inside the ring."""
     x, y = _inner_point(position, 0.0, width, height)
-    away = math.tau * position
-    return round(x - length / 2 * (1 + math.sin(away))), int((y + math.cos(away)) / 2)
+    angle = math.tau * position
+    return round(x - length / 2 * (1 + math.sin(angle))), int((y + math.cos(angle)) / 2)
 
 
 def _inner_point(position: float, depth: float, width: int, height: int) -> tuple[float, float]:
-    """A point in pixels, `depth` of the way from the inner edge of the ring to its middle."""
+    """Return the point a fraction `depth` of the way from the ring's inner edge to its center."""
     inner = (min(width, 2 * height) / 2 * (1 - THICKNESS) - 0.5) * (1 - depth)
-    away = math.tau * position
-    return width / 2 + inner * math.sin(away), height - inner * math.cos(away)
+    angle = math.tau * position
+    return width / 2 + inner * math.sin(angle), height - inner * math.cos(angle)
 
 
 Centers = tuple[frozenset[str], ...]
-"""The nodes of each data center; empty if there is only one."""
+"""The nodes in each data center, or an empty tuple if there is only one data center."""
 
 
 class Arcs(NamedTuple):
-    """Where the partitions of a ring are drawn."""
+    """The layout of the ranges around the drawn ring."""
 
     owners: tuple[str, ...]
-    """For each partition the node at whose arc it is."""
+    """For each range, the node in whose arc the range is drawn."""
     order: tuple[int, ...]
-    """The partitions as they follow each other on the circle."""
+    """The ranges in clockwise drawing order."""
     places: tuple[float, ...]
-    """The position of each partition."""
+    """The ring position of each range."""
     middles: Mapping[str, float]
-    """Node → the middle of its arc."""
+    """The ring position of the middle of each node's arc."""
 
 
 @lru_cache(maxsize=8)
 def arcs_of(
     ring: PartitionMap, moving: frozenset[int] = frozenset(), centers: Centers = ()
 ) -> Arcs:
-    """The partitions by owner; those that move are at the end of each arc.
+    """Group the ranges into one arc per node, with the `moving` ranges at the end of each arc.
 
-    With several data centers a partition has an owner in each, and the map names those of the first
-    center first. So each center's are taken for its share of the circle, side by side.
+    With several data centers, a range has replicas in each of them, and the ring always lists the
+    first data center's replicas first. To give every node an arc, each data center gets an equal
+    sector of the circle, in which ranges are grouped by that data center's replicas.
     """
     names = sorted({name for owners in ring.owners for name in owners}, key=natural_order)
     ranks = {name: rank for rank, name in enumerate(names)}
-    drawn_at, sort_keys = [], []
+    arc_owners, sort_keys = [], []
     for partition, owners in enumerate(ring.owners):
-        at = partition * len(centers) // ring.partitions
-        owner = next((one for one in owners if centers and one in centers[at]), owners[0])
-        kin = sorted(ranks[name] for name in owners if name != owner)
-        drawn_at.append(owner)
-        sort_keys.append((at, ranks[owner], partition in moving, kin, partition))
+        sector = partition * len(centers) // ring.partitions
+        owner = next((name for name in owners if centers and name in centers[sector]), owners[0])
+        other_ranks = sorted(ranks[name] for name in owners if name != owner)
+        arc_owners.append(owner)
+        sort_keys.append((sector, ranks[owner], partition in moving, other_ranks, partition))
     order = tuple(key[-1] for key in sorted(sort_keys))
-    places, arcs = [0.0] * ring.partitions, defaultdict[str, list[float]](list)
-    for place, partition in enumerate(order):
-        places[partition] = (place + 0.5) / ring.partitions
-        arcs[drawn_at[partition]].append(places[partition])
-    middles = {node: (arc[0] + arc[-1]) / 2 for node, arc in arcs.items()}
-    return Arcs(tuple(drawn_at), order, tuple(places), middles)
+    positions, arcs = [0.0] * ring.partitions, defaultdict[str, list[float]](list)
+    for index, partition in enumerate(order):
+        positions[partition] = (index + 0.5) / ring.partitions
+        arcs[arc_owners[partition]].append(positions[partition])
+    midpoints = {node: (arc[0] + arc[-1]) / 2 for node, arc in arcs.items()}
+    return Arcs(tuple(arc_owners), order, tuple(positions), midpoints)

@@ -1,4 +1,4 @@
-"""Events as a sequence diagram in Mermaid's notation, which many editors can draw.
+"""Export of events as a Mermaid sequence diagram, which many editors can render.
 
     sequenceDiagram
         participant p0 as n1
@@ -7,8 +7,8 @@
         p1-->>p0: after node_started
         Note over p0: member_alive member=n3
 
-A note is an event. Arrows lead to it from its causes (`happened_before`). Source:
-mermaid.js.org/syntax/sequenceDiagram.html.
+Each event is a note, with arrows leading to it from its causes (see `happened_before`). The syntax
+is described at mermaid.js.org/syntax/sequenceDiagram.html.
 """
 
 from __future__ import annotations
@@ -20,30 +20,30 @@ from kvctl.text.escaping import printable
 from kvctl_node.protocol.events import NodeEvent
 
 DETAILS_CHARS = 60
-"""Longer details make the diagram unreadable."""
+"""The maximum length of a label. Longer labels make the diagram unreadable."""
 
 
 def mermaid_diagram(
     events: Sequence[NodeEvent], nodes: Sequence[str], details: Mapping[EventKey, str]
 ) -> str:
-    """The whole diagram. `details`: text after the kind of each event."""
+    """Return the diagram's source. `details` maps each event to the text shown after its kind."""
     names = dict.fromkeys([*nodes, *(event.node for event in events)])
-    participants = {name: f"p{place}" for place, name in enumerate(names)}
-    lines = [f"participant {place} as {mermaid_text(name)}" for name, place in participants.items()]
-    causes_of = causes(events)
+    participants = {name: f"p{alias}" for alias, name in enumerate(names)}
+    lines = [f"participant {alias} as {mermaid_text(name)}" for name, alias in participants.items()]
+    causes_by_event = causes(events)
     for event in events:
-        here = participants[event.node]
+        participant = participants[event.node]
         lines += [
-            f"{participants[cause.node]}-->>{here}: after {mermaid_text(cause.kind)}"
-            for cause in causes_of.get(key_of(event), ())
+            f"{participants[cause.node]}-->>{participant}: after {mermaid_text(cause.kind)}"
+            for cause in causes_by_event.get(key_of(event), ())
         ]
-        told = f"{event.kind} {details.get(key_of(event), '')}".rstrip()
-        lines.append(f"Note over {here}: {mermaid_text(told)}")
+        note = f"{event.kind} {details.get(key_of(event), '')}".rstrip()
+        lines.append(f"Note over {participant}: {mermaid_text(note)}")
     return "".join(["sequenceDiagram\n", *(f"    {line}\n" for line in lines)])
 
 
 def mermaid_text(text: str) -> str:
-    """The text without characters that have a meaning in Mermaid."""
+    """Truncate `text` and escape the characters that are special in Mermaid."""
     if len(text) > DETAILS_CHARS:
         text = text[: DETAILS_CHARS - 3] + "..."
-    return "".join(f"#{ord(one)};" if one in "#;:<>%" else one for one in printable(text))
+    return "".join(f"#{ord(char)};" if char in "#;:<>%" else char for char in printable(text))

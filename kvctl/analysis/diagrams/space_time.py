@@ -1,15 +1,16 @@
-"""The timeline as a space-time diagram: time runs downward, every node has a column.
+"""The timeline as a space-time diagram, with time running downward and a column per node.
 
     time          n1  n2  n3   event
     12:03:04.120  ●   │   │    node_started
     12:03:07.481  │   ●╌╌╌◇    member_suspected  member=n3
     12:03:07.920  ●╌╌╌┼╌╌╌◇    member_down  member=n3
 
-The filled sign is the node that records the event, the hollow one the node that the event is about.
-Events of several nodes that tell of one thing share a row, with a filled sign for each.
-Two rows in one column happened in this order. Between columns the order is certain only where the
-trace clocks say so (`happened_before`). The rows become text or SVG; in the SVG arrows lead from
-the causes of each event to it.
+A filled marker is the node that reported the event, and a hollow marker is the event's subject.
+Related events from several nodes share a row, with a filled marker for each reporter.
+
+Events in the same column happened in the order shown. Across columns, the order is certain only if
+the trace clocks establish it (see `happened_before`). The diagram renders as text or as SVG, which
+adds arrows from causes to their effects.
 """
 
 from __future__ import annotations
@@ -36,14 +37,14 @@ TELLER, SUBJECT, LIFE, LINK, CROSSING = "●◇│╌┼"
 
 
 def with_column(members: Iterable[str], events: Iterable[NodeEvent]) -> tuple[str, ...]:
-    """The nodes that need a column: the members, then those of which only events are left."""
+    """Return the current members, followed by former members that still appear in `events`."""
     known = dict.fromkeys(members)
-    left = {event.node for event in events} - known.keys()
-    return (*known, *sorted(left, key=natural_order))
+    former = {event.node for event in events} - known.keys()
+    return (*known, *sorted(former, key=natural_order))
 
 
 def subject_of(event: NodeEvent, nodes: Iterable[str]) -> str | None:
-    """The other node an event is about, if it is about one."""
+    """Return the other node that `event` refers to, or None if there is no such node."""
     for field in _SUBJECT_FIELDS:
         name = event.fields.get(field)
         if isinstance(name, str) and name != event.node and name in nodes:
@@ -52,38 +53,38 @@ def subject_of(event: NodeEvent, nodes: Iterable[str]) -> str | None:
 
 
 def diagram_row(run: Sequence[NodeEvent], nodes: Sequence[str], column_width: int) -> str:
-    """The columns of events that tell of one thing, `column_width` characters each."""
-    tellers = {nodes.index(event.node) for event in run if event.node in nodes}
+    """Draw one row for a group of related events, with `column_width` characters per node."""
+    reporters = {nodes.index(event.node) for event in run if event.node in nodes}
     subject = subject_of(run[-1], nodes)
-    ends = tellers if subject is None or not tellers else tellers | {nodes.index(subject)}
+    ends = reporters if subject is None or not reporters else reporters | {nodes.index(subject)}
     low, high = (min(ends), max(ends)) if subject is not None and ends else (0, 0)
     cells = []
-    for place in range(len(nodes)):
-        if place in tellers:
-            sign = TELLER
-        elif place in ends:
-            sign = SUBJECT
-        elif low < place < high:
-            sign = CROSSING
+    for index in range(len(nodes)):
+        if index in reporters:
+            marker = TELLER
+        elif index in ends:
+            marker = SUBJECT
+        elif low < index < high:
+            marker = CROSSING
         else:
-            sign = LIFE
-        cells.append(sign + (LINK if low <= place < high else " ") * (column_width - 1))
+            marker = LIFE
+        cells.append(marker + (LINK if low <= index < high else " ") * (column_width - 1))
     return "".join(cells)
 
 
 def diagram_head(nodes: Sequence[str], column_width: int) -> str:
-    """The names above the columns, with a space after each if there is room."""
-    room = max(1, column_width - 1)
-    return "".join(fitted(steady(name), room).ljust(column_width) for name in nodes)
+    """Return the row of node names, separated by a space if the columns are wide enough."""
+    name_width = max(1, column_width - 1)
+    return "".join(fitted(steady(name), name_width).ljust(column_width) for name in nodes)
 
 
 def clock_time(at_ms: int) -> str:
-    """Local time to the millisecond."""
+    """Format a timestamp as the local time of day, with milliseconds."""
     return f"{time.strftime('%H:%M:%S', time.localtime(at_ms // 1000))}.{at_ms % 1000:03d}"
 
 
 def timeline_text(events: Iterable[NodeEvent], nodes: Sequence[str]) -> str:
-    """The diagram as a text file."""
+    """Render the diagram as plain text."""
     width = max([4, *(width_of(steady(name)) + 1 for name in nodes)])
     lines = [f"{'time':<13} {diagram_head(nodes, width)}  event"]
     for event in events:
@@ -93,14 +94,14 @@ def timeline_text(events: Iterable[NodeEvent], nodes: Sequence[str]) -> str:
 
 
 def timeline_svg(events: Sequence[NodeEvent], nodes: Sequence[str], colors: Sequence[str]) -> str:
-    """The diagram as an SVG document; `colors` are those of the nodes. Needs nothing from outside.
+    """Render the diagram as a self-contained SVG document. `colors` has one color per node.
 
-    Dots are as in the text. Arrows lead from the causes of each event to it.
+    The markers match the text version, and arrows lead from causes to their effects.
     """
     height = _ROW_PX * (len(events) + 3)
     width = _LEFT_PX + _COLUMN_PX * len(nodes) + _TEXT_PX
-    color_of = dict(zip(nodes, colors, strict=True))
-    x_of = {name: _LEFT_PX + _COLUMN_PX * place + 16 for place, name in enumerate(nodes)}
+    node_colors = dict(zip(nodes, colors, strict=True))
+    node_x = {name: _LEFT_PX + _COLUMN_PX * index + 16 for index, name in enumerate(nodes)}
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" '
         'font-family="monospace" font-size="12">',
@@ -109,34 +110,34 @@ def timeline_svg(events: Sequence[NodeEvent], nodes: Sequence[str], colors: Sequ
         'orient="auto"><path d="M0 0 8 4 0 8z" fill="#777777"/></marker>',
     ]
     for name in nodes:
-        x = x_of[name]
+        x = node_x[name]
         parts.append(
             f'<text x="{x}" y="{_ROW_PX}" text-anchor="middle" font-weight="bold" '
-            f'fill="{color_of[name]}">{html.escape(printable(name))}</text>'
+            f'fill="{node_colors[name]}">{html.escape(printable(name))}</text>'
             f'<line x1="{x}" y1="{_ROW_PX + 6}" x2="{x}" y2="{height}" stroke="#cccccc"/>'
         )
     text_x = _LEFT_PX + _COLUMN_PX * len(nodes) + 8
-    y_of = {key_of(event): _ROW_PX * (place + 2) + 4 for place, event in enumerate(events)}
-    for key, led_by in causes(events).items():
-        for cause in led_by:
-            if key[0] in x_of and cause.node in x_of:
+    event_y = {key_of(event): _ROW_PX * (index + 2) + 4 for index, event in enumerate(events)}
+    for key, event_causes in causes(events).items():
+        for cause in event_causes:
+            if key[0] in node_x and cause.node in node_x:
                 parts.append(
-                    f'<line class="cause" x1="{x_of[cause.node]}" y1="{y_of[key_of(cause)]}" '
-                    f'x2="{x_of[key[0]]}" y2="{y_of[key]}" stroke="#777777" '
+                    f'<line class="cause" x1="{node_x[cause.node]}" y1="{event_y[key_of(cause)]}" '
+                    f'x2="{node_x[key[0]]}" y2="{event_y[key]}" stroke="#777777" '
                     'marker-end="url(#head)"/>'
                 )
     for event in events:
-        y = y_of[key_of(event)]
-        parts.append(_svg_row(event, y, x_of, color_of, text_x))
+        y = event_y[key_of(event)]
+        parts.append(_svg_row(event, y, node_x, node_colors, text_x))
     return "\n".join([*parts, "</svg>\n"])
 
 
 def _svg_row(
     event: NodeEvent, y: int, x_of: Mapping[str, int], color_of: Mapping[str, str], text_x: int
 ) -> str:
-    told = html.escape(told_by(event))
+    label = html.escape(told_by(event))
     row = f'<text x="8" y="{y + 4}" fill="#666666">{clock_time(event.at_ms)}</text>'
-    row += f'<text x="{text_x}" y="{y + 4}">{told}</text>'
+    row += f'<text x="{text_x}" y="{y + 4}">{label}</text>'
     if event.node not in x_of:
         return row
     x, color = x_of[event.node], color_of[event.node]

@@ -1,4 +1,4 @@
-"""A series of numbers as blocks: one character each, or one column each over several lines."""
+"""Sparklines and multi-line bar charts drawn with block characters."""
 
 from __future__ import annotations
 
@@ -13,33 +13,38 @@ def sparkline(
     *,
     top: float | None = None,
 ) -> str:
-    """The last `width` samples, padded with spaces on the left; None is a gap.
+    """Draw the last `width` samples, padded on the left with spaces. None is drawn as a gap.
 
-    `top` is the value of a full block, by default the largest sample shown; 0 is the lowest block.
+    `top` is the value of a full block and defaults to the largest visible sample. Zero is drawn as
+    the lowest block.
     """
-    shown = samples[-width:] if width > 0 else ()
-    highest = max((one for one in shown if one is not None), default=0.0) if top is None else top
+    visible = samples[-width:] if width > 0 else ()
+    highest = (
+        max((sample for sample in visible if sample is not None), default=0.0)
+        if top is None
+        else top
+    )
     steps = len(BLOCKS) - 1 if highest > 0 else 0
     scale = highest if highest > 0 else 1.0
     line = "".join(
-        " " if one is None else BLOCKS[round(steps * min(max(one, 0) / scale, 1.0))]
-        for one in shown
+        " " if sample is None else BLOCKS[round(steps * min(max(sample, 0) / scale, 1.0))]
+        for sample in visible
     )
     return line.rjust(max(width, 0))
 
 
 def columns(samples: Sequence[float | None], height: int) -> list[str]:
-    """The samples as columns, at most `height` lines high: the lines from the top; None is a gap.
+    """Draw the samples as vertical bars and return `height` lines, top line first.
 
-    The largest sample has the full height. Any sample above 0 is visible.
+    The largest sample gets the full height, every positive sample is visible, and None is a gap.
     """
-    top = max((one for one in samples if one is not None), default=0.0) or 1.0
-    heights = [0.0 if one is None else max(0.0, one) / top * height for one in samples]
+    top = max((value for value in samples if value is not None), default=0.0) or 1.0
+    heights = [0.0 if value is None else max(0.0, value) / top * height for value in samples]
     steps = len(BLOCKS) - 1
     return [
         "".join(
-            BLOCKS[min(steps, int((one - below) * steps))] if one > below else " "
-            for one in heights
+            BLOCKS[min(steps, int((value - row) * steps))] if value > row else " "
+            for value in heights
         )
-        for below in reversed(range(height))
+        for row in reversed(range(height))
     ]

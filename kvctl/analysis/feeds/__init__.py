@@ -1,7 +1,8 @@
-"""Sources of observations.
+"""Sources of observations about a cluster.
 
-* `feed`: the protocol. `live_feed`: asks running nodes, as often as `pace` says.
-* `recorder`, `recording`: write a feed to a file, and play it again.
-* `process_lookup`: asks the operating system about a node. `merkle_lookup`: asks two nodes for a
-  level of their Merkle trees.
+* `base`: the `Feed` and `Sink` protocols.
+* `live`: polls running nodes, at the rate that `refresh_rate` chooses.
+* `recorder` and `replay`: write a feed to a file and play it back.
+* `process_lookup`: queries the operating system for a node's process.
+* `merkle_lookup`: fetches one level of two nodes' Merkle trees.
 """

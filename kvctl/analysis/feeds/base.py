@@ -1,8 +1,8 @@
-"""Feeds: where observations come from. One protocol for a live cluster, a recording and a script.
+"""The protocol shared by live, recorded and scripted sources of observations.
 
-A feed runs inside one coroutine until it is cancelled or has no more observations. It hands every
-observation to a sink. A sink returns at once, and returns nothing. When a feed breaks, it raises
-`FeedError`, and the screen marks the picture as stale.
+A feed runs in a single coroutine until it is canceled or exhausted, and passes each observation to
+a sink, which must not block. A feed that fails raises `FeedError`, and the dashboard then marks its
+view as stale.
 """
 
 from __future__ import annotations
@@ -16,30 +16,33 @@ from kvctl.analysis.model.state import ClusterView
 from kvctl.errors import KvctlError
 
 STALE_AFTER_MS = 4000
-"""A live picture without an observation for this time is stale. Live feeds observe every node every
-second or two (`pace`); silence is an observation, too."""
+"""How long a live view may go without an observation before it is stale.
+
+A live feed observes every node every one or two seconds (see `refresh_rate`), and a failure to
+respond also counts as an observation.
+"""
 
 
 class FeedError(KvctlError):
-    """A feed cannot go on."""
+    """A failure that prevents a feed from continuing."""
 
 
 class FeedKind(Enum):
-    """The source of a picture."""
+    """The source of a feed's observations."""
 
     LIVE = "live"
     REPLAY = "replay"
 
 
 class Sink(Protocol):
-    """Receives what a feed observes."""
+    """The receiver of a feed's observations."""
 
     def observe(self, observation: Observation) -> None:
         """Receive an observation."""
         ...
 
     def replace(self, view: ClusterView) -> None:
-        """Receive the view after a jump in a replay."""
+        """Replace the entire view after a replay seeks to another position."""
         ...
 
 
@@ -50,14 +53,17 @@ class Feed(Protocol):
     def kind(self) -> FeedKind: ...
 
     async def run(self, sink: Sink) -> None:
-        """Deliver observations until cancelled, then release all resources. Raises `FeedError`."""
+        """Deliver observations until canceled, then release all resources.
+
+        Raise `FeedError` if the feed cannot continue.
+        """
         ...
 
 
 Clock = Callable[[], int]
-"""Wall-clock milliseconds."""
+"""A function that returns the wall-clock time in milliseconds."""
 
 
 def is_stale(kind: FeedKind, view: ClusterView, now_ms: int) -> bool:
-    """Whether a picture has not been renewed for too long; recordings do not grow stale."""
+    """Return True if a live view has not been updated recently. Replays are never stale."""
     return kind is FeedKind.LIVE and view.at_ms > 0 and now_ms - view.at_ms > STALE_AFTER_MS

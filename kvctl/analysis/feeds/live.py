@@ -1,14 +1,15 @@
-"""The live feed: asks every node for its status regularly, and follows its events.
+"""The live feed, which polls every node for its status and follows the nodes' events.
 
-Each node has its own coroutine, so a node that hangs does not delay the others. All questions to a
-node are in one frame, with one deadline. If a node does not answer, a thread looks up its process;
-once in its life also if it answers, because only its command line tells its version.
-Events are read where the nodes write them down, as `kvctl events` does; so the feed begins with the
-last ones before it. A second host does not have those files, and subscribes to the nodes. An event
-about the state of a node makes the feed ask that node at once. `pace` says how often it asks
-otherwise.
+Each node is polled by its own coroutine, so a hung node does not delay the others. All requests of
+a poll share one frame and one deadline. If a node does not respond, a thread looks up its process.
+The process of a responsive node is also looked up once per generation, because only its command
+line reveals its version.
 
-The feed changes nothing in the cluster. It opens and closes all its sockets inside `run`.
+Events are read from the nodes' event files, as in `kvctl events`, so the feed starts with recent
+history. A second host does not have those files and subscribes to the nodes instead. An event about
+a node's state triggers an immediate poll of that node. Otherwise, `refresh_rate` sets the schedule.
+
+The feed never modifies the cluster. All of its sockets are opened and closed inside `run`.
 """
 
 from __future__ import annotations
@@ -65,43 +66,42 @@ from kvctl_node.topology.initial import founding_map
 LOOK_INTERVAL_S = 1.0
 """Time between checks for new or removed nodes."""
 DEADLINE_S = 0.7
-"""A node that has not answered by then counts as silent."""
+"""How long a node has to respond before it is reported as silent."""
 RECONNECT_MS, RECONNECT_MAX_MS = 100, 1000
 FOLLOW_INTERVAL_S = 0.25
 _ABOUT_WRITES = tuple(f'"kind":"{kind}"'.encode() for kind in KEY_EVENTS)
 PAST_EVENTS_MAX = 200
-"""So many events of each node are told that happened before, or while the dashboard was suspended.
-"""
+"""The maximum backlog of events per node, at startup or after the dashboard was suspended."""
 _TICK_S = 0.001
-"""Timers may fire this much early."""
+"""How early a timer may fire."""
 _ASKED: tuple[AdminCommand[Any, Any], ...] = (HINTS, REPAIR_STATUS, FAULTS, OPERATIONS, CHANGES)
 _QUESTIONS = len(_ASKED) + 2
-"""Ids for one round of questions. They identify late answers to an earlier round."""
+"""The number of request IDs reserved per poll, so that late replies can be recognized."""
 
 Answer = TypeVar("Answer")
 
 
 class ProcessSeen(NamedTuple):
-    """What the operating system says of a node's process."""
+    """The state of a node's process according to the operating system."""
 
     word: ProcessWord
     version: str = ""
-    """The version of kvctl that it runs, if it is another than this one."""
+    """The kvctl version that the process runs, or "" if it matches this version."""
 
 
 ProcessLookup = Callable[[str], ProcessSeen]
-"""Looks up the process of a node; called in a thread."""
+"""A function that looks up a node's process. It is called in a worker thread."""
 
 
 class LiveFeed:
-    """Observes one cluster of the current user."""
+    """A feed that observes one of the current user's running clusters."""
 
     kind = FeedKind.LIVE
 
     def __init__(
         self, name: str, *, clock: Clock, look_up: ProcessLookup, home: Path | None = None
     ) -> None:
-        """Nothing is opened before `run`."""
+        """Create the feed. No files or sockets are opened until `run` is called."""
         self._directory: ClusterDirectory = cluster_directory(name, home)
         self._clock = clock
         self._look_up = look_up
@@ -109,12 +109,12 @@ class LiveFeed:
         self._pace = Pace(clock())
         self._wake: dict[str, asyncio.Event] = {}
         self._operations: dict[str, int] = {}
-        """Node → the number of the last operation that it reported."""
+        """The sequence number of the last operation that each node reported."""
         self._cluster_id = ""
-        """The cluster that they belong to."""
+        """The ID of the cluster that those sequence numbers belong to."""
 
     async def run(self, sink: Sink) -> None:
-        """Observe until cancelled. Raises `FeedError` if the cluster does not exist."""
+        """Observe the cluster until canceled. Raise `FeedError` if it does not exist."""
         try:
             config = self._directory.load()
             while True:
@@ -124,50 +124,50 @@ class LiveFeed:
             raise FeedError(error.message, error.hint) from error
 
     async def _observe(self, config: ClusterConfig, sink: Sink) -> ClusterConfig:
-        """Observe these nodes until the cluster has others. Returns the new configuration."""
-        far = () if config.made_at else config.nodes  # a second host does not note where it is
-        # A connection with each node, and its file.
-        allow_open_files(client_files(2 * len(config.nodes) + len(far)), "the dashboard")
+        """Observe the nodes in `config` until the node list changes, and return the new config."""
+        remote = () if config.made_at else config.nodes  # all nodes, on a second host
+        # Each node needs a connection and an open event file.
+        allow_open_files(client_files(2 * len(config.nodes) + len(remote)), "the dashboard")
         sockets = NodeSockets(self._directory.keys)
-        opened = [_open(sockets, one) for one in config.nodes]
-        subscriptions = [_subscribe(sockets, one) for one in far]
+        connections = [_open(sockets, node) for node in config.nodes]
+        subscriptions = [_subscribe(sockets, node) for node in remote]
         self._wake = {spec.name: asyncio.Event() for spec in config.nodes}
         if config.cluster_id != self._cluster_id:
             self._cluster_id, self._operations = config.cluster_id, {}
-        watching = asyncio.ensure_future(self._until_other_nodes(config))
+        config_change = asyncio.ensure_future(self._until_other_nodes(config))
         tasks = [
-            watching,
+            config_change,
             asyncio.ensure_future(self._follow(subscriptions, sink)),
             *(
                 asyncio.ensure_future(self._ask_for_ever(spec, socket, sink))
-                for spec, socket in zip(config.nodes, opened, strict=True)
+                for spec, socket in zip(config.nodes, connections, strict=True)
             ),
         ]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 task.result()
-            return watching.result()
+            return config_change.result()
         finally:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-            for socket in opened:
+            for socket in connections:
                 socket.close()
             sockets.close_all()
 
     async def _until_other_nodes(self, config: ClusterConfig) -> ClusterConfig:
-        """Wait until the configuration names other nodes or another cluster, and return it."""
+        """Wait until the node list or the cluster ID changes, and return the new config."""
         latest = config
         while (latest.nodes, latest.cluster_id) == (config.nodes, config.cluster_id):
             await asyncio.sleep(LOOK_INTERVAL_S)
             latest = self._directory.load()
         return latest
 
-    # ------------------------------------------------------------ the cluster as a whole
+    # ------------------------------------------------------------ cluster description
 
     def _from_config(self, config: ClusterConfig) -> ClusterSeen:
-        """The facts known before any node has answered."""
+        """Describe the cluster from its configuration, before any node has responded."""
         quorum = config.quorum
         return ClusterSeen(
             self._clock(),
@@ -207,23 +207,23 @@ class LiveFeed:
         )
         self._tell_cluster(sink, changed)
 
-    # ------------------------------------------------------------ asking
+    # ------------------------------------------------------------ polling
 
     async def _ask_for_ever(self, spec: NodeSpec, socket: zmq.asyncio.Socket, sink: Sink) -> None:
         loop, wake = asyncio.get_running_loop(), self._wake[spec.name]
         described_hash = ""
         first_id = 0
         is_first = True
-        life = version = ""
+        nonce = version = ""
         while True:
-            began_s = loop.time()
+            started_s = loop.time()
             first_id += _QUESTIONS
             replies = await self._ask(socket, first_id, spec.name, describe=not described_hash)
             status = replies.get(0)
             if not isinstance(status, StatusDone):
                 process = await asyncio.to_thread(self._look_up, spec.name)
                 if is_first and process.word is ProcessWord.RUNNING:
-                    # Making the first connection takes longer on a busy machine.
+                    # Retry once, because the first connection is slow on a busy host.
                     is_first = False
                     continue
                 sink.observe(NodeSilent(self._clock(), spec.name, *process))
@@ -234,15 +234,15 @@ class LiveFeed:
                         self._on_description(sink, reply)
                         described_hash = snapshot.ring_hash
                 if snapshot.ring_hash != described_hash:
-                    described_hash = ""  # the ring changed: ask for it next time
-                now_ms, rtt_ms = self._clock(), (loop.time() - began_s) * 1000
-                if life != snapshot.nonce and not is_first:  # the first picture does not wait
-                    life = snapshot.nonce
+                    described_hash = ""  # the ring changed, so fetch it in the next poll
+                now_ms, rtt_ms = self._clock(), (loop.time() - started_s) * 1000
+                if nonce != snapshot.nonce and not is_first:  # do not delay the first frame
+                    nonce = snapshot.nonce
                     version = (await asyncio.to_thread(self._look_up, spec.name)).version
                 hints, repair = _told(replies, HINTS), _told(replies, REPAIR_STATUS)
                 faults, changes = _told(replies, FAULTS), _told(replies, CHANGES)
                 traced = _told(replies, OPERATIONS)
-                answer = NodeAnswered(
+                response = NodeAnswered(
                     now_ms,
                     spec.name,
                     round(rtt_ms, 3),
@@ -255,53 +255,57 @@ class LiveFeed:
                     changes if changes and changes.pending else None,
                     version,
                 )
-                self._pace.on_answer(answer, now_ms)
-                sink.observe(answer)
+                self._pace.on_answer(response, now_ms)
+                sink.observe(response)
             is_first = False
             await _pause(wake, self._pace.until_next_round_s(self._clock()))
 
     async def _ask(
         self, socket: zmq.asyncio.Socket, first_id: int, node: str, *, describe: bool
     ) -> dict[int, ClientReply]:
-        """Send one frame of questions. Returns the answers, by the number of their question.
+        """Send one frame of requests, and return the replies keyed by request index.
 
-        A node traces operations only while somebody asks for them, as this does.
+        These requests also keep operation tracing enabled, because a node traces only while it is
+        polled.
         """
-        known = {"after": self._operations.get(node, 0)}
-        questions: list[Any] = [
+        cursor = {"after": self._operations.get(node, 0)}
+        requests: list[Any] = [
             ClientStatus(first_id),
             *(
-                ClientAdmin(first_id + place, one.name, known if one is OPERATIONS else {})
-                for place, one in enumerate(_ASKED, 1)
+                ClientAdmin(first_id + index, command.name, cursor if command is OPERATIONS else {})
+                for index, command in enumerate(_ASKED, 1)
             ),
             *([ClientDescribe(first_id + _QUESTIONS - 1)] if describe else []),
         ]
         replies: dict[int, ClientReply] = {}
         try:
             async with asyncio.timeout(DEADLINE_S):
-                # Without a connection this waits, so that no questions queue up for a node that is
-                # away.
-                await socket.send(encode_frame(questions))
-                while len(replies) < len(questions):
+                # The send blocks while there is no connection, so requests do not pile up for a
+                # node that is down.
+                await socket.send(encode_frame(requests))
+                while len(replies) < len(requests):
                     parts = await socket.recv_multipart()
                     for reply in _decoded(parts[-1]):
                         if first_id <= reply.id < first_id + _QUESTIONS:
                             replies[reply.id - first_id] = reply
         except TimeoutError:
-            pass  # the answers that came in time are used
-        told = _told(replies, OPERATIONS)
-        if told is not None:
-            self._operations[node] = told.last
+            pass  # use the replies that arrived in time
+        traced = _told(replies, OPERATIONS)
+        if traced is not None:
+            self._operations[node] = traced.last
         return replies
 
-    # ------------------------------------------------------------ following
+    # ------------------------------------------------------------ events
 
     async def _follow(self, subscriptions: Sequence[Socket], sink: Sink) -> None:
-        """Tell what the nodes write down, from the last events before this on, and what they
-        publish. The view takes an event once, however often it comes."""
+        """Deliver recent and new events from the event files and the subscriptions.
+
+        An event may be delivered more than once, because the reducer ignores duplicates.
+        """
         files = NodeFiles(self._directory, EVENT_FILE)
         await asyncio.sleep(FOLLOW_INTERVAL_S)
-        # In a thread, because the files may be long. Later a thread costs more than the reading.
+        # The first read uses a thread because the files may be long. Later reads are cheaper than
+        # the thread would be.
         events = await asyncio.to_thread(new_events, files)
         while True:
             for event in merge(events, *map(_published, subscriptions), key=attrgetter("at_ms")):
@@ -312,22 +316,22 @@ class LiveFeed:
             events = new_events(files)
 
     def _wake_for(self, event: NodeEvent) -> None:
-        """Ask at once whom the event is about; all if it ends a quiet time."""
-        is_news = self._pace.on_event(event, self._clock())
-        about = (event.node, event.fields.get("peer"), event.fields.get("member"))
+        """Trigger a poll of the nodes in `event`, or of all nodes if it ends an idle period."""
+        was_idle = self._pace.on_event(event, self._clock())
+        involved = (event.node, event.fields.get("peer"), event.fields.get("member"))
         for name, wake in self._wake.items():
-            if is_news or (name in about and event.kind in STATE_EVENTS):
+            if was_idle or (name in involved and event.kind in STATE_EVENTS):
                 wake.set()
 
 
 def new_events(files: NodeFiles) -> list[NodeEvent]:
-    """The last events of each node since the last call, by time."""
-    each = (_last_events(file.new_lines()) for file in files.by_name.values())
-    return list(merge(*each, key=attrgetter("at_ms")))
+    """Return each node's most recent events since the previous call, merged by time."""
+    by_node = (_last_events(file.new_lines()) for file in files.by_name.values())
+    return list(merge(*by_node, key=attrgetter("at_ms")))
 
 
 def _published(socket: Socket) -> Iterator[NodeEvent]:
-    """The last events that a node has sent since the last call."""
+    """Return the most recent events that a node has published since the previous call."""
     lines = []
     while socket.poll(0):
         lines.append(socket.recv_multipart()[-1])
@@ -335,7 +339,10 @@ def _published(socket: Socket) -> Iterator[NodeEvent]:
 
 
 def _last_events(lines: Iterable[bytes]) -> Iterator[NodeEvent]:
-    """Those about single writes are left out: they are many, and operations show them."""
+    """Parse the last `PAST_EVENTS_MAX` events, skipping those about individual writes.
+
+    Per-write events are numerous, and the traced operations already cover them.
+    """
     others = (line for line in lines if not any(kind in line for kind in _ABOUT_WRITES))
     events = map(read_event, deque(others, maxlen=PAST_EVENTS_MAX))
     return (event for event in events if event is not None)
@@ -359,11 +366,11 @@ def _decoded(frame: bytes) -> list[ClientReply]:
     try:
         return decode_each_reply(frame)
     except ProtocolError:
-        return []  # not a node of this version
+        return []  # the peer speaks a different protocol version
 
 
 def _told(replies: Mapping[int, ClientReply], command: AdminCommand[Any, Answer]) -> Answer | None:
-    """The answer to a command; None if it is missing or malformed."""
+    """Return the response to `command`, or None if it is missing or malformed."""
     reply = replies.get(1 + _ASKED.index(command))
     if not isinstance(reply, AdminDone):
         return None
@@ -374,7 +381,7 @@ def _told(replies: Mapping[int, ClientReply], command: AdminCommand[Any, Answer]
 
 
 async def _pause(wake: asyncio.Event, seconds: float) -> None:
-    """Wait until the next round. If `wake` is set before, wait only `SOONEST_MS` longer."""
+    """Sleep for `seconds`. If `wake` is set earlier, sleep only `POLL_GAP_MIN_MS` longer."""
     loop = asyncio.get_running_loop()
     due = loop.call_later(seconds, wake.set)
     try:

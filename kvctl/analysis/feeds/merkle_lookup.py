@@ -1,4 +1,4 @@
-"""Asks two nodes for a level of their Merkle trees, or for the keys of a leaf."""
+"""Queries that fetch one level of two nodes' Merkle trees, or the keys in a leaf."""
 
 from __future__ import annotations
 
@@ -20,45 +20,48 @@ Answer = TypeVar("Answer")
 
 
 class Nodes(Protocol):
-    """Who can be asked (`kvctl.cluster.monitoring.admin_client`)."""
+    """The part of the admin client (`kvctl.cluster.monitoring.admin_client`) used here."""
 
     def ask(
         self, arguments: Mapping[str, Arguments], command: AdminCommand[Arguments, Answer]
     ) -> dict[str, Answer]:
-        """Ask each named node with arguments of its own; the answers that came."""
+        """Send `command` to each node with that node's arguments, and return the responses."""
         ...
 
     def ask_one(
         self, node: str, command: AdminCommand[Arguments, Answer], arguments: Arguments
     ) -> Answer:
-        """Ask one node. Raises `ClusterUnreachableError` if it does not answer."""
+        """Send `command` to one node. Raise `ClusterUnreachableError` if it does not respond."""
         ...
 
 
 def look_into(nodes: Nodes, place: TreePosition) -> LevelSeen:
-    """What both nodes have at a position. Raises `ClusterUnreachableError`."""
-    one, other = place.pair
+    """Fetch both nodes' hashes or keys at `position`. May raise `ClusterUnreachableError`."""
+    first, second = place.pair
     if place.level is Level.KEYS:
-        listings = (_keys(nodes, one, other, place.parent), _keys(nodes, other, one, place.parent))
+        listings = (
+            _keys(nodes, first, second, place.parent),
+            _keys(nodes, second, first, place.parent),
+        )
         return LevelSeen(place, keys=keys_of(listings))
     requests = {
         name: HashesRequest(peer=peer, level=int(place.level), parents=(place.parent,))
-        for name, peer in ((one, other), (other, one))
+        for name, peer in ((first, second), (second, first))
     }
-    answers = nodes.ask(requests, MERKLE_HASHES)
+    responses = nodes.ask(requests, MERKLE_HASHES)
     for name in place.pair:
-        if name not in answers:
+        if name not in responses:
             return LevelSeen(place, problem=f"{name} is not responding")
-        if not answers[name].ready:
+        if not responses[name].ready:
             return LevelSeen(place, problem=f"{name} is still building its Merkle tree")
-    return LevelSeen(place, children_of([answers[one], answers[other]]))
+    return LevelSeen(place, children_of([responses[first], responses[second]]))
 
 
 def _keys(nodes: Nodes, name: str, peer: str, leaf: int) -> list[KeyRow]:
     keys: list[KeyRow] = []
     start: bytes | None = b""
     while start is not None:
-        answer = nodes.ask_one(name, MERKLE_KEYS, KeysRequest(peer=peer, leaf=leaf, start=start))
-        keys += answer.keys
-        start = answer.next
+        response = nodes.ask_one(name, MERKLE_KEYS, KeysRequest(peer=peer, leaf=leaf, start=start))
+        keys += response.keys
+        start = response.next
     return keys

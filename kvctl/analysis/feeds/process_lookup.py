@@ -1,8 +1,8 @@
-"""Asks the operating system about a node: whether it is there, and which version it runs.
+"""Lookup of a node's process state and kvctl version in the operating system.
 
-The registry names the process that kvctl started, and the lookup verifies that it is still the same
-process. If it is not, the node may run as another process. A search reads the command line of every
-process, so it is done rarely.
+The registry records the process that kvctl started, and the lookup verifies that the PID still
+belongs to that process. If it does not, the node may be running under another PID. Searching for it
+reads the command line of every process, so searches are rate limited.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ SEARCH_INTERVAL_S = 10.0
 
 
 class ProcessLookup:
-    """Looks up the processes of one cluster; called from worker threads."""
+    """A callable that looks up the processes of one cluster from worker threads."""
 
     def __init__(self, name: str, home: Path | None = None) -> None:
         self._directory: ClusterDirectory = cluster_directory(name, home)
@@ -31,19 +31,19 @@ class ProcessLookup:
         self._searched_s = -SEARCH_INTERVAL_S
 
     def __call__(self, node: str) -> ProcessSeen:
-        """What is known of the node's process. Never raises."""
+        """Return the state of the node's process. This method never raises."""
         try:
             run = self._registry.read(self._directory.name)
         except RegistryError:
-            return ProcessSeen(ProcessWord.RUNNING)  # only its silence is known
+            return ProcessSeen(ProcessWord.RUNNING)  # all that is known is that it is silent
         found = locate(self._directory, run, [node], search=self._search)
         state = state_of(found.get(node))
         if state is ProcessState.GONE:
-            is_missed = run.node(node).wanted == RUNNING
-            return ProcessSeen(ProcessWord.DEAD if is_missed else ProcessWord.STOPPED)
-        word = ProcessWord.PAUSED if state is ProcessState.PAUSED else ProcessWord.RUNNING
+            should_run = run.node(node).wanted == RUNNING
+            return ProcessSeen(ProcessWord.DEAD if should_run else ProcessWord.STOPPED)
+        status = ProcessWord.PAUSED if state is ProcessState.PAUSED else ProcessWord.RUNNING
         other = other_releases(found).get(node)
-        return ProcessSeen(word, "" if other is None else other.version)
+        return ProcessSeen(status, "" if other is None else other.version)
 
     def _search(self) -> list[FoundNode]:
         now_s = time.monotonic()

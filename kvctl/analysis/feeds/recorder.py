@@ -1,14 +1,14 @@
-"""Records everything that a feed delivers, as JSON Lines.
+"""Recording of a feed's observations as JSON Lines.
 
     {"format": "kvctl-recording", "version": 1, "cluster": "demo", "began_ms": 1763878461123}
     {"type": "cluster", "at_ms": ..., ...}
     {"type": "answer", "at_ms": ..., "node": "n1", ...}
     ...
 
-The first line names the format; a reader refuses a newer version. Of more than `EVENTS_PER_S_MAX`
-events in a second only the number is written. Answers are always written, because nodes are asked
-at a limited rate. Each line is written with one call, so a recording that was cut off is readable
-up to its last whole line.
+The first line identifies the format, and readers reject newer versions. Events beyond
+`EVENTS_PER_S_MAX` per second are counted but not written. Node responses are always written,
+because polling is already rate limited. Each line is written with a single system call, so a
+truncated recording is readable up to its last complete line.
 """
 
 from __future__ import annotations
@@ -37,12 +37,15 @@ class RecordingHead(msgspec.Struct, frozen=True):
 
 
 class Recorder:
-    """Writes observations to a new file, with mode 0600: it may contain keys. A context manager."""
+    """A context manager that writes observations to a new file.
+
+    The file has mode 0600 because it may contain keys.
+    """
 
     def __init__(self, path: Path, *, cluster: str, began_ms: int) -> None:
-        """Raises `FeedError` if the file exists or cannot be created."""
+        """Create the file. Raise `FeedError` if it already exists or cannot be created."""
         self.problem = ""
-        """Why recording stopped ("" while it goes on): a full disk must not end the dashboard."""
+        """Why recording stopped, or "". Write errors must not crash the dashboard."""
         self._encode = msgspec.json.Encoder().encode
         self._second = 0
         self._events = 0
@@ -64,7 +67,7 @@ class Recorder:
         self.close()
 
     def record(self, observation: Observation) -> None:
-        """Append one observation, unless there were too many events in this second."""
+        """Append an observation, unless it is an event that exceeds the rate limit."""
         if isinstance(observation, NodeEvent) and not self._has_room(observation.at_ms):
             self._left_out += 1
             return
@@ -74,7 +77,7 @@ class Recorder:
         self._write(observation)
 
     def close(self) -> None:
-        """Release the file. Idempotent."""
+        """Close the file. Calling this more than once is safe."""
         if not self._closed:
             self._closed = True
             os.close(self._descriptor)
@@ -95,5 +98,5 @@ class Recorder:
         except OSError as error:
             self.problem = f"recording stopped: {error.strerror}"
         else:
-            if written < len(data):  # a torn line is the last one there may be
+            if written < len(data):  # nothing may follow a torn line
                 self.problem = "recording stopped: the disk is full"

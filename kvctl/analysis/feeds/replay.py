@@ -1,8 +1,8 @@
-"""Plays a recording: the same observations at the same pace, from any moment.
+"""Playback of a recording at its original pace, with seeking.
 
-The whole recording is read into memory. After every few hundred observations the view is kept, and
-to jump to a moment, the replay starts from the last view kept before it. The kept views cost little
-memory, since they share what did not change.
+The entire recording is loaded into memory, and the view is checkpointed every few hundred
+observations. A seek replays from the last checkpoint before the target. Checkpoints are cheap
+because views share their unchanged parts.
 """
 
 from __future__ import annotations
@@ -25,38 +25,38 @@ from kvctl_node.errors import ProtocolError
 
 
 class Moment(IntEnum):
-    """What happened. Of several things at once the highest is told."""
+    """A notable change in a recording. If several coincide, the highest value is shown."""
 
     BETTER = 1
-    """A node came back, or a fault was lifted."""
+    """A node recovered, or a fault was healed."""
     MEMBERS = 2
-    """The owners of partitions changed."""
+    """The ring changed."""
     CONFLICT = 3
-    """A node has more keys with siblings."""
+    """A node reported more keys with siblings than before."""
     FAULT = 4
     """A fault was injected."""
     AWAY = 5
-    """A node no longer answers."""
+    """A node stopped responding."""
 
 
 def moment_of(before: ClusterView, told: Observation, after: ClusterView) -> Moment | None:
-    """What an observation told that is news; None for the usual."""
+    """Return the most important change that `observation` caused, or None if it was routine."""
     found: list[Moment] = []
-    # Before anybody has answered, the ring is that of the configuration.
-    is_known = any(node.answered_ms for node in before.nodes.values())
-    if after.ring is not before.ring and is_known:
+    # Until a node has responded, the ring is only the initial one from the configuration.
+    has_responses = any(node.answered_ms for node in before.nodes.values())
+    if after.ring is not before.ring and has_responses:
         found.append(Moment.MEMBERS)
     if isinstance(told, NodeAnswered | NodeSilent) and told.node in before.nodes:
-        was, now = before.nodes[told.node], after.nodes[told.node]
+        old, new = before.nodes[told.node], after.nodes[told.node]
         if after.faults.keys() - before.faults.keys():
             found.append(Moment.FAULT)
         elif before.faults.keys() - after.faults.keys() or (
-            now.answers > was.answers and was.seen_ms
+            new.answers > old.answers and old.seen_ms
         ):
             found.append(Moment.BETTER)
-        if was.answers and not now.answers:
+        if old.answers and not new.answers:
             found.append(Moment.AWAY)
-        if was.answers and now.said.conflicts > was.said.conflicts:
+        if old.answers and new.said.conflicts > old.said.conflicts:
             found.append(Moment.CONFLICT)
     return max(found, default=None)
 
@@ -67,35 +67,35 @@ _HOW_TO_RECORD = "run `kvctl dashboard --record FILE` to create a recording"
 
 
 class Recording:
-    """A recording in memory. Positions are its original wall-clock times, in milliseconds."""
+    """A recording loaded into memory. Positions are the original wall-clock times in ms."""
 
     def __init__(
         self, head: RecordingHead, observations: list[Observation], *, is_cut_off: bool = False
     ) -> None:
         self.cluster = head.cluster
         self.is_cut_off = is_cut_off
-        """Whether its last line was incomplete and left out."""
+        """Whether an incomplete last line was discarded."""
         self._observations = observations
         self._times: list[int] = []
         self.moments: list[tuple[int, Moment]] = []
-        """When something happened, oldest first."""
+        """The notable changes and their times, oldest first."""
         self._checkpoints = [ClusterView()]
         latest_ms, view = head.began_ms, ClusterView()
-        for place, observation in enumerate(observations, 1):
-            # A node's clock may be behind the watcher's; a position never runs backwards.
+        for count, observation in enumerate(observations, 1):
+            # A node's clock may lag behind the observer's, but positions must never decrease.
             latest_ms = max(latest_ms, observation.at_ms)
             self._times.append(latest_ms)
             before, view = view, reduce(view, observation)
-            moment = moment_of(before, observation, view)
-            if moment is not None:
-                self.moments.append((latest_ms, moment))
-            if place % CHECKPOINT_EVERY == 0:
+            highlight = moment_of(before, observation, view)
+            if highlight is not None:
+                self.moments.append((latest_ms, highlight))
+            if count % CHECKPOINT_EVERY == 0:
                 self._checkpoints.append(view)
         self.began_ms = head.began_ms
         self.ended_ms = latest_ms
 
     def view_at(self, at_ms: int) -> ClusterView:
-        """The view at a moment."""
+        """Return the view as it was at `at_ms`."""
         count = bisect_right(self._times, at_ms)
         checkpoint = count // CHECKPOINT_EVERY
         view = self._checkpoints[checkpoint]
@@ -104,16 +104,16 @@ class Recording:
         return view
 
     def between(self, after_ms: int, until_ms: int) -> list[Observation]:
-        """The observations after `after_ms`, up to and including `until_ms`."""
+        """Return the observations after `after_ms`, up to and including `until_ms`."""
         first, last = bisect_right(self._times, after_ms), bisect_right(self._times, until_ms)
         return self._observations[first:last]
 
 
 def read_recording(path: Path) -> Recording:
-    """Read a recording. Raises `FeedError`; `NewerFormatError` if a newer kvctl made it.
+    """Load a recording, discarding an incomplete last line.
 
-    An incomplete last line is left out. Any other invalid line is an error, and so is a recording
-    that does not describe its cluster.
+    Raise `NewerFormatError` if the format version is too new. Raise `FeedError` if the file is
+    unreadable, has any other invalid line, or never describes its cluster.
     """
     try:
         lines = path.read_bytes().splitlines(keepends=True)
@@ -121,48 +121,49 @@ def read_recording(path: Path) -> Recording:
         raise FeedError(f"cannot read {path}: {error.strerror}") from error
     if not lines:
         raise FeedError(f"{path} is empty", hint=_HOW_TO_RECORD)
-    head = _head(path, lines[0])
+    header = _head(path, lines[0])
     decoder = msgspec.json.Decoder(Observation)
     observations: list[Observation] = []
-    is_cut_off = False
+    is_truncated = False
     for number, line in enumerate(lines[1:], 2):
         try:
             observations.append(decoder.decode(line))
         except UNREADABLE as error:
             if number == len(lines) and not line.endswith(b"\n"):
-                is_cut_off = True
+                is_truncated = True
                 break
             reason = why_unreadable(error, line)
             raise FeedError(f"invalid entry on line {number} of {path}: {reason}") from error
-    if not any(isinstance(one, ClusterSeen) for one in observations):
-        reason = "is truncated" if is_cut_off else "ends"
+    if not any(isinstance(observation, ClusterSeen) for observation in observations):
+        reason = "is truncated" if is_truncated else "ends"
         raise FeedError(f"nothing to replay: {path} {reason} right after its header")
     try:
-        return Recording(head, observations, is_cut_off=is_cut_off)
+        return Recording(header, observations, is_cut_off=is_truncated)
     except ProtocolError as error:
         raise FeedError(f"{path} contains corrupt ring data: {error.message}") from error
 
 
 def _head(path: Path, line: bytes) -> RecordingHead:
     try:
-        head = msgspec.json.decode(plain_text(line), type=RecordingHead)
+        header = msgspec.json.decode(plain_text(line), type=RecordingHead)
     except UNREADABLE as error:
         raise FeedError(f"{path} is not a dashboard recording", hint=_HOW_TO_RECORD) from error
-    if head.format != FORMAT_NAME:
-        raise FeedError(f"{path} is not a dashboard recording: its format is {head.format!r}")
-    if head.version > FORMAT_VERSION:
+    if header.format != FORMAT_NAME:
+        raise FeedError(f"{path} is not a dashboard recording: its format is {header.format!r}")
+    if header.version > FORMAT_VERSION:
         raise NewerFormatError(
-            f"{path} uses recording format version {head.version}, but this kvctl supports only "
+            f"{path} uses recording format version {header.version}, but this kvctl supports only "
             f"versions up to {FORMAT_VERSION}",
             hint="upgrade kvctl to replay this recording",
         )
-    return head
+    return header
 
 
 class ReplayFeed:
-    """Plays a recording into a sink. It can pause, and jump to any moment.
+    """A feed that plays back a recording, with pause and seek.
 
-    `position_ms` is the moment shown, in the recording's own time: the clock of a replay.
+    `position_ms` is the playback position in the recording's own time, and serves as the replay's
+    clock.
     """
 
     kind = FeedKind.REPLAY
@@ -177,11 +178,11 @@ class ReplayFeed:
 
     @property
     def ended(self) -> bool:
-        """Whether the end is reached."""
+        """Whether playback has reached the end of the recording."""
         return self.position_ms >= self.recording.ended_ms
 
     async def run(self, sink: Sink) -> None:
-        """Play until cancelled. At the end it waits."""
+        """Play until canceled, staying on the last position once the recording ends."""
         self._sink = sink
         self.seek(self.position_ms)
         before_ms = self._clock()
@@ -196,7 +197,7 @@ class ReplayFeed:
             self._sink = None
 
     def advance(self, by_ms: int) -> None:
-        """Play the next `by_ms` milliseconds at once."""
+        """Deliver the next `by_ms` milliseconds of the recording immediately."""
         until_ms = min(self.position_ms + max(0, by_ms), self.recording.ended_ms)
         for observation in self.recording.between(self.position_ms, until_ms):
             if self._sink is not None:
@@ -204,7 +205,7 @@ class ReplayFeed:
         self.position_ms = until_ms
 
     def seek(self, at_ms: int) -> None:
-        """Jump to another moment of the recording."""
+        """Jump to `at_ms`, clamped to the bounds of the recording."""
         self.position_ms = min(max(at_ms, self.recording.began_ms), self.recording.ended_ms)
         if self._sink is not None:
             self._sink.replace(self.recording.view_at(self.position_ms))

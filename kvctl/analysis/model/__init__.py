@@ -1,8 +1,9 @@
-"""`ClusterView`, and how it changes.
+"""The immutable `ClusterView` and the observations that update it.
 
-* `state`: the view: plain immutable values.
-* `observation`: the data of a feed.
-* `reduce`: computes the next view from a view and an observation.
-* `center_quorum`: the quorum of a cluster with several data centers.
-* `event_sequence`: the order of a node's events. `condition`: which nodes are up.
+* `state`: the view.
+* `observation`: the values that a feed delivers.
+* `reducer`: computes the next view from a view and an observation.
+* `connectivity`: which nodes are up, and which can reach each other.
+* `dc_quorum`: quorum settings for a cluster with several data centers.
+* `event_sequence`: the order of a node's events.
 """

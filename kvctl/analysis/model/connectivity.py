@@ -1,8 +1,8 @@
-"""Which nodes are up, and which are cut off from each other, as concluded from a view.
+"""Node liveness and reachability, derived from a view.
 
-A node that answers the dashboard may still be cut off from its peers, because faults affect only
-messages between nodes. So there are two questions: does a node serve (`conditions_of`), and which
-nodes can it form a quorum with (`reach_of`)?
+A node that responds to the dashboard may still be cut off from its peers, because faults affect
+only messages between nodes. There are therefore two separate questions: whether a node is up
+(`node_conditions`), and which nodes it can form a quorum with (`reachability`).
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from kvctl_node.protocol.status import MemberBelief
 
 
 def conditions_of(view: ClusterView) -> dict[str, Condition]:
-    """The condition of every node."""
+    """Return the condition of every node, by name."""
     serving = serving_nodes(view)
     reach = reach_of(serving, cut_links(view))
-    alone = {name for name in serving if len(serving) > 1 and reach[name] == {name}}
+    isolated = {name for name in serving if len(serving) > 1 and reach[name] == {name}}
     return {
-        name: _condition(node, is_cut=name in alone, is_doubted=_is_doubted(view, name))
+        name: _condition(node, is_cut=name in isolated, is_doubted=_is_doubted(view, name))
         for name, node in view.nodes.items()
     }
 
@@ -38,44 +38,44 @@ def _condition(node: NodeView, *, is_cut: bool, is_doubted: bool) -> Condition:
 
 
 def beliefs_about(view: ClusterView, member: str) -> dict[str, MemberBelief]:
-    """What each other node that answers believes about a node."""
+    """Return the liveness of `member` according to each other responding node."""
     return {
-        viewer: view.beliefs[viewer][member]
-        for viewer in serving_nodes(view)
-        if viewer != member and member in view.beliefs.get(viewer, {})
+        observer: view.beliefs[observer][member]
+        for observer in serving_nodes(view)
+        if observer != member and member in view.beliefs.get(observer, {})
     }
 
 
 def _is_doubted(view: ClusterView, member: str) -> bool:
-    """Whether most of its peers believe it suspect or down.
+    """Return True if a majority of the responding peers consider `member` suspect or down.
 
-    One is not enough: a node that is cut off doubts all others, and they are well.
+    A single report is not enough, because an isolated node suspects all of its healthy peers.
     """
-    beliefs = beliefs_about(view, member).values()
-    doubts = sum(belief.state in ("suspect", "down") for belief in beliefs)
-    return 2 * doubts > len(beliefs)
+    reports = beliefs_about(view, member).values()
+    suspicions = sum(report.state in ("suspect", "down") for report in reports)
+    return 2 * suspicions > len(reports)
 
 
 def serving_nodes(view: ClusterView) -> tuple[str, ...]:
-    """The nodes that answer."""
+    """Return the nodes that responded to their last poll."""
     return tuple(name for name, node in view.nodes.items() if node.answers)
 
 
 def unproven_copies(view: ClusterView) -> tuple[tuple[str, frozenset[int]], ...]:
-    """The nodes that are being rebuilt, and the partitions that they do not hold completely yet."""
-    copies = ((name, frozenset(node.said.unproven)) for name, node in view.nodes.items())
-    return tuple((name, unproven) for name, unproven in copies if unproven)
+    """Return each rebuilding node with the ranges for which it is not yet authoritative."""
+    by_node = ((name, frozenset(node.said.unproven)) for name, node in view.nodes.items())
+    return tuple((name, ranges) for name, ranges in by_node if ranges)
 
 
 def cut_links(view: ClusterView) -> frozenset[tuple[str, str]]:
-    """The directed links that the active faults cut."""
+    """Return the directed links that are cut by active faults."""
     return frozenset(link for fault in view.faults.values() if fault.cuts for link in fault.links)
 
 
 def reach_of(
     serving: Iterable[str], cut: frozenset[tuple[str, str]]
 ) -> Mapping[str, frozenset[str]]:
-    """For each serving node, itself and the nodes that it reaches in both directions."""
+    """Map each serving node to the nodes that it can reach in both directions, including itself."""
     names = tuple(serving)
     return {
         name: frozenset(
@@ -88,14 +88,14 @@ def reach_of(
 
 
 def phis_of(view: ClusterView) -> dict[str, float]:
-    """For each node the phi that most of its answering peers compute for it, or a higher one.
+    """Return the median of the phi values that the responding peers report for each node.
 
-    A node that no answering peer knows is left out.
+    A node is omitted if no responding peer knows about it.
     """
     phis: dict[str, float] = {}
     for name in view.nodes:
-        beliefs = beliefs_about(view, name).values()
-        computed = sorted((belief.phi for belief in beliefs), reverse=True)
-        if computed:
-            phis[name] = computed[len(computed) // 2]
+        reports = beliefs_about(view, name).values()
+        values = sorted((report.phi for report in reports), reverse=True)
+        if values:
+            phis[name] = values[len(values) // 2]
     return phis

@@ -1,4 +1,4 @@
-"""The quorum of a cluster with several data centers."""
+"""Quorum settings for a cluster with several data centers."""
 
 from __future__ import annotations
 
@@ -8,19 +8,22 @@ from kvctl_node.config import QuorumConfig
 
 
 class CenterQuorum(QuorumConfig, frozen=True):
-    """N, R, W and mode, with the data centers and the cluster's level."""
+    """A quorum configuration extended with the consistency level and the data centers."""
 
     level: str = "quorum"
     centers: tuple[frozenset[str], ...] = ()
-    """The nodes of each data center."""
+    """The nodes in each data center."""
 
 
 def quorum_within(quorum: QuorumConfig, centers: Mapping[str, str], level: str) -> QuorumConfig:
-    """The same quorum, with the data centers if there are several; `centers`: that of each node."""
-    nodes_in: dict[str, set[str]] = {}
-    for node, center in centers.items():
-        nodes_in.setdefault(center, set()).add(node)
-    if len(nodes_in) < 2:
+    """Extend `quorum` with the data centers if there are several.
+
+    `node_dcs` maps each node to its data center.
+    """
+    nodes_by_dc: dict[str, set[str]] = {}
+    for node, dc in centers.items():
+        nodes_by_dc.setdefault(dc, set()).add(node)
+    if len(nodes_by_dc) < 2:
         return quorum
-    groups = tuple(map(frozenset, nodes_in.values()))
+    groups = tuple(map(frozenset, nodes_by_dc.values()))
     return CenterQuorum(quorum.n, quorum.r, quorum.w, quorum.mode, level, groups)

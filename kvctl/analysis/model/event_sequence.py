@@ -6,9 +6,10 @@ from typing import NamedTuple
 
 
 class EventPosition(NamedTuple):
-    """The position of an event among those of its node.
+    """The position of an event in its node's event stream.
 
-    `seq` counts from 1 in each generation, so this orders them even if the node's clock is wrong.
+    `seq` restarts at 1 in each generation. The pair orders events even if the node's clock is
+    wrong.
     """
 
     generation: int

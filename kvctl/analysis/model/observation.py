@@ -1,11 +1,12 @@
-"""Observations: the immutable values that a feed delivers about a cluster.
+"""Observations: the immutable facts about a cluster that a feed delivers.
 
-Observations come from a live cluster, from a script in a test, or from a recording, where each is
-one JSON line that begins with its tag. So they hold plain data only. `at_ms` is when the watcher
-learned it, in wall-clock milliseconds. All times in a view are computed from it, never from a
-clock, so a replay shows the same as the live cluster did.
+Observations come from a live cluster, a test script or a recording. A recording stores each
+observation as a tagged JSON line, so they contain only plain data. `at_ms` is the wall-clock time
+in milliseconds at which the observer learned the fact. All times in a view derive from `at_ms`
+rather than from a clock, so a replay shows exactly what the live dashboard showed.
 
-A recording is a file format. Fields are added at the end with a default, never renamed.
+These classes define the recording file format. Add new fields at the end with a default, and never
+rename a field.
 """
 
 from __future__ import annotations
@@ -27,70 +28,72 @@ from kvctl_node.protocol.status import NodeSnapshot
 
 
 class ProcessWord(Enum):
-    """The state of the process of a node that does not answer."""
+    """The state of a node's process, which explains why the node is not responding."""
 
     RUNNING = "running"
     PAUSED = "paused"
     DEAD = "dead"
-    """Gone, although it should run."""
+    """The process exited unexpectedly."""
     STOPPED = "stopped"
-    """Gone on request."""
+    """The process was stopped on request."""
 
 
 class DeclaredNode(Placement, frozen=True):
-    """A node in the configuration."""
+    """A node as declared in the cluster's configuration."""
 
     name: str
 
 
 class ClusterSeen(msgspec.Struct, frozen=True, tag="cluster"):
-    """Which cluster this is: its nodes, its ring, its quorum."""
+    """The cluster's identity, nodes, ring and quorum settings."""
 
     at_ms: int
     cluster: str
     nodes: tuple[DeclaredNode, ...]
     ring: bytes
-    """`PartitionMap.to_document()`."""
+    """The ring, as serialized by `PartitionMap.to_document()`."""
     n: int
     r: int
     w: int
     mode: str
     cluster_id: str = ""
-    """Distinguishes it from a purged cluster with the same name."""
+    """The ID that distinguishes this cluster from a purged one with the same name."""
     level: str = "quorum"
 
 
 class NodeAnswered(msgspec.Struct, frozen=True, tag="answer"):
-    """A node's snapshot of itself, with the answers of its admin commands."""
+    """A node's response to a poll: its status snapshot and the results of admin commands."""
 
     at_ms: int
     node: str
     rtt_ms: float
-    """Time from question to answer."""
+    """The round-trip time of the poll."""
     snapshot: NodeSnapshot
     hints: tuple[HintQueueRow, ...] = ()
     repair: tuple[ComparisonRow, ...] = ()
     faults: tuple[LinkFault, ...] = ()
-    """The faults that concern this node."""
+    """The faults that involve this node."""
     operations: tuple[OperationRow, ...] = ()
-    """Operations that it coordinated since the last answer, oldest first. If there are many, this
-    is a sample (`kvctl_node.coordinator.recent_operations`)."""
+    """The operations that the node coordinated since the previous poll, oldest first.
+
+    Under heavy load this is a sample (see `kvctl_node.coordinator.recent_operations`).
+    """
     answered: int = 0
-    """Operations that it has answered since its start, while it was watched."""
+    """The number of operations that the node has completed while being polled, since it started."""
     changes: ChangesAnswer | None = None
-    """Its state of a change of members; None if there is no change."""
+    """The node's progress in the pending topology change, or None if there is no such change."""
     version: str = ""
-    """The version of kvctl that it runs, if it is another than the watcher's."""
+    """The kvctl version that the node runs, or "" if it matches the observer's."""
 
 
 class NodeSilent(msgspec.Struct, frozen=True, tag="silent"):
-    """A node was asked and did not answer in time."""
+    """A poll that a node did not respond to in time."""
 
     at_ms: int
     node: str
     process: ProcessWord
     version: str = ""
-    """As in `NodeAnswered`."""
+    """The kvctl version that the node runs, or "" if it matches the observer's."""
 
 
 class OperationSeen(OperationRow, frozen=True, tag="operation"):
@@ -98,38 +101,38 @@ class OperationSeen(OperationRow, frozen=True, tag="operation"):
 
 
 class EventsMissed(msgspec.Struct, frozen=True, tag="missed"):
-    """`count` events were left out here, to limit the size of the recording."""
+    """A marker for `count` events that were dropped to limit the size of a recording."""
 
     at_ms: int
     count: int
 
 
 class VersionSeen(msgspec.Struct, frozen=True):
-    """One of several versions of a key."""
+    """One sibling of a key."""
 
     dot: tuple[str, int]
-    """The id of its write: (node, count), as in `kvctl resolve --pick`."""
+    """The ID of the write as (node, counter), which `kvctl resolve --pick` accepts."""
     value: str | None
-    """Its value; None: a tombstone."""
+    """The value, or None for a tombstone."""
     enc: str = "utf-8"
-    """`base64` if the value is not text."""
+    """The encoding of `value`, which is `base64` for binary data."""
     is_cut: bool = False
-    """Whether `value` is only the beginning."""
+    """Whether `value` is truncated."""
     bytes: int = -1
-    """Size of the whole value; -1: unknown."""
+    """The size of the full value, or -1 if unknown."""
     written_ms: int = 0
-    """Time of the write, by its coordinator's clock; 0: unknown."""
+    """The time of the write by its coordinator's clock, or 0 if unknown."""
 
     @property
     def size_bytes(self) -> int | None:
-        """Size of the whole value; None if unknown."""
+        """The size of the full value, or None if unknown."""
         if self.bytes >= 0 or self.value is None:
             return max(0, self.bytes)
         return len(self.value.encode("utf-8")) if self.is_whole_text else None
 
     @property
     def is_whole_text(self) -> bool:
-        """Whether `value` is text and complete. True for a tombstone."""
+        """Whether `value` is untruncated text or a tombstone."""
         return self.enc == "utf-8" and not self.is_cut
 
 
@@ -138,19 +141,19 @@ class KeyConflict(msgspec.Struct, frozen=True):
 
     key: str
     clock: tuple[tuple[str, int], ...]
-    """The clock of the whole object. It covers every version and all writes that they replaced."""
+    """The object's vector clock, which covers all siblings and the writes that they replaced."""
     versions: tuple[VersionSeen, ...]
 
 
 class ConflictsSeen(msgspec.Struct, frozen=True, tag="conflicts"):
-    """The keys with siblings in a scan."""
+    """The result of a scan for keys with siblings."""
 
     at_ms: int
     keys: tuple[KeyConflict, ...]
     has_more: bool = False
-    """Whether the scan ended at its limit."""
+    """Whether the scan stopped at its limit."""
     gaps: str = ""
-    """Which token ranges had no read quorum, in words; "" if the scan was complete."""
+    """A description of the ranges that had no read quorum, or "" if the scan was complete."""
 
 
 Observation = (

@@ -1,11 +1,11 @@
-"""`ClusterView`: the state of a cluster as the dashboard knows it, as immutable values.
+"""`ClusterView`, an immutable snapshot of what the dashboard knows about a cluster.
 
-A view keeps what each node said last. What follows from all of that together (`beliefs`, `faults`)
-is computed when somebody first asks for it, once for each view.
+A view stores each node's latest response. Values that combine those responses, such as `liveness`
+and `faults`, are computed on first use and cached for that view.
 
-Facts and beliefs are separate. `NodeView` has the facts from a node's process and its own answers;
-`beliefs` has what the nodes believe about each other. `condition` combines both into one state for
-each node.
+`NodeView` holds first-hand facts from a node's process and its responses, whereas
+`ClusterView.liveness` holds the nodes' gossip state about each other. The `connectivity` module
+combines the two into one `Condition` per node.
 """
 
 from __future__ import annotations
@@ -40,181 +40,184 @@ OPERATIONS_MAX = 32
 
 
 class Condition(Enum):
-    """The state of a node, for people."""
+    """A node's state as shown to the user."""
 
     UP = "up"
     SUSPECT = "suspect"
-    """It does not answer, or most of the nodes that do doubt it."""
+    """The node is not responding, or most responding peers consider it suspect or down."""
     DOWN = "down"
     PAUSED = "paused"
     CUT = "cut"
-    """It answers, but injected faults cut it off from every other node that answers."""
+    """The node is responding, but faults cut it off from every other responding node."""
     UNKNOWN = "unknown"
-    """Not asked yet."""
+    """The node has not been polled yet."""
 
 
 class Rates(msgspec.Struct, frozen=True):
-    """What a node did between its last two answers, each a second."""
+    """A node's per-second rates between its last two responses."""
 
     cpu_share: float = 0.0
-    """Share of one core, 0 to 1."""
+    """CPU usage as a fraction of one core."""
     turns: float = 0.0
     messages: float = 0.0
     """Messages received from clients and peers."""
 
 
 class LoadSample(msgspec.Struct, frozen=True):
-    """The load of a node between two answers."""
+    """A node's load between two consecutive responses."""
 
     at_ms: int
     operations_per_s: float
-    """Rate of the operations that it coordinated."""
+    """The rate of operations that the node coordinated."""
     took_ms: tuple[float, ...] = ()
-    """Latencies of a sample of them."""
+    """The latencies of a sample of those operations."""
     failed: int = 0
-    """Number of failures in that sample."""
+    """The number of failed operations in the sample."""
     is_disturbed: bool = False
-    """Whether a fault was active, or a node was away."""
+    """Whether a fault was active or any node was not responding."""
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
-    """One node: its declaration, what it said last, and how that changed."""
+    """One node's configuration, latest response and recent history."""
 
     declared: DeclaredNode
     share: float = 0.0
-    """Fraction of all replicas it owns, 0 to 1."""
+    """The node's ring ownership, as a fraction of all range replicas."""
     process: ProcessWord | None = None
-    """None until asked; RUNNING if it answered."""
+    """The process state: None before the first poll, and `RUNNING` after a response."""
     answers: bool = False
-    """Whether it answered when last asked."""
+    """Whether the node responded to the last poll."""
     version: str = ""
-    """The version of kvctl that it runs, if it is another than the watcher's."""
+    """The kvctl version that the node runs, or "" if it matches the observer's."""
     seen_ms: int = 0
-    """When it last answered, or was found not to answer."""
+    """The time of the last poll result, whether it was a response or a timeout."""
     answer: NodeAnswered = NodeAnswered(0, "", 0.0, NodeSnapshot())
-    """Its last answer; one of the time 0 if none came yet."""
+    """The latest response, or a placeholder with `at_ms` 0 if there has been none."""
     rates: Rates = Rates()
     heartbeat_ages_ms: tuple[int, ...] = ()
-    """Age of its newest heartbeat, at the peer that knows the newest; oldest sample first."""
+    """Samples of the lowest heartbeat age that any peer reported for the node, oldest first."""
     last_event: EventPosition | None = None
     load: tuple[LoadSample, ...] = ()
-    """Oldest first."""
+    """Load samples, oldest first."""
 
     @property
     def answered_ms(self) -> int:
-        """When it last answered; 0: never."""
+        """The time of the latest response, or 0 if the node has never responded."""
         return self.answer.at_ms
 
     @property
     def said(self) -> NodeSnapshot:
-        """What it last said of itself."""
+        """The status snapshot from the latest response."""
         return self.answer.snapshot
 
 
 class HintQueueView(msgspec.Struct, frozen=True):
-    """The hints that one node keeps for another."""
+    """The queue of hints that one node stores for another."""
 
     holder: str
     told: tuple[tuple[int, HintQueueRow], ...]
-    """What the holder said of them, and when, oldest first. It begins when the first hint is there,
-    and ends when none is left."""
+    """The holder's timestamped reports, oldest first, from the first hint until the queue drains.
+    """
 
     @property
     def now(self) -> HintQueueRow:
-        """What it said last."""
+        """The holder's most recent report."""
         return self.told[-1][1]
 
     @property
     def at_ms(self) -> int:
-        """When it said that."""
+        """The time of the most recent report."""
         return self.told[-1][0]
 
     @property
     def peak(self) -> tuple[int, HintQueueRow]:
-        """The longest queue, and when it was last that long."""
-        return max(reversed(self.told), key=lambda one: one[1].count)
+        """The time and contents of the last report in which the queue was at its longest."""
+        return max(reversed(self.told), key=lambda report: report[1].count)
 
     @property
     def drained_per_s(self) -> float:
-        """How many hints a second were delivered since then."""
+        """The number of hints delivered per second since the peak."""
         since_ms, before = self.peak
         delivered = max(0, self.now.delivered - before.delivered)
         return delivered * 1000 / max(1, self.at_ms - since_ms)
 
     @property
     def eta_s(self) -> float | None:
-        """Seconds until it is empty at this rate; None while it does not drain."""
+        """The estimated seconds until the queue is empty, or None if it is not draining."""
         return self.now.count / self.drained_per_s if self.drained_per_s else None
 
 
 class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
-    """The state of the whole cluster."""
+    """The observed state of a cluster."""
 
     cluster: str = ""
     cluster_id: str = ""
-    """Distinguishes it from a purged cluster with the same name; "" if unknown."""
+    """The ID that distinguishes this cluster from a purged one of the same name, or ""."""
     at_ms: int = 0
     """Time of the latest observation."""
     ring: PartitionMap | None = None
     quorum: QuorumConfig = QuorumConfig()
     nodes: Mapping[str, NodeView] = {}
-    """By name, in the order of the configuration."""
+    """The nodes by name, in configuration order."""
     hints: Mapping[tuple[str, str], HintQueueView] = {}
-    """By (holder, target): queues with hints now or within the last minute."""
+    """The hint queues that were non-empty within the last minute, by (holder, target)."""
     merkle: Mapping[tuple[str, str], ComparisonRow] = {}
-    """By pair of nodes; the first one began the comparison."""
+    """The latest anti-entropy exchange of each node pair, keyed by (initiator, peer)."""
     operations: tuple[OperationSeen, ...] = ()
-    """The last operations, oldest first."""
+    """The most recent operations, oldest first."""
     events: tuple[NodeEvent, ...] = ()
-    """The last events, in order of arrival."""
+    """The most recent events, in order of arrival."""
     events_missed: int = 0
     siblings: ConflictsSeen | None = None
-    """The last scan for keys with siblings; None before the first one."""
+    """The latest scan for keys with siblings, or None before the first scan."""
 
     @property
     def is_complete(self) -> bool:
-        """Whether every node has answered, or is known to be silent."""
-        return bool(self.nodes) and all(one.process is not None for one in self.nodes.values())
+        """Whether every node has been polled at least once."""
+        return bool(self.nodes) and all(node.process is not None for node in self.nodes.values())
 
     @property
     def centers(self) -> Mapping[str, list[str]]:
-        """The nodes of each data center; empty where the cluster names none."""
-        centers: dict[str, list[str]] = {}
+        """The nodes in each data center. Empty if the cluster has no named data centers."""
+        nodes_by_dc: dict[str, list[str]] = {}
         for name, node in self.nodes.items():
             if node.declared.dc:
-                centers.setdefault(node.declared.dc, []).append(name)
-        return centers
+                nodes_by_dc.setdefault(node.declared.dc, []).append(name)
+        return nodes_by_dc
 
     @cached_property
     def beliefs(self) -> Mapping[str, Mapping[str, MemberBelief]]:
-        """Observer → member: what the observer believes about the member."""
+        """Each node's liveness view of its peers, indexed by observer and then by member."""
         return {name: node.said.members for name, node in self.nodes.items()}
 
     @cached_property
     def faults(self) -> Mapping[str, LinkFault]:
-        """The active faults by id, as far as any node knows them."""
+        """The active faults that any node has reported, by ID."""
         known = (fault for node in self.nodes.values() for fault in node.answer.faults)
         return {fault.id: fault for fault in united(known)}
 
     @cached_property
     def changes(self) -> Mapping[str, ChangesAnswer]:
-        """The state of a change of members at each node that answers; empty if there is none."""
-        told = {name: one.answer.changes for name, one in self.nodes.items() if one.answers}
-        return {name: changes for name, changes in told.items() if changes is not None}
+        """Each responding node's progress in the pending topology change, if there is one."""
+        reported = {name: node.answer.changes for name, node in self.nodes.items() if node.answers}
+        return {name: changes for name, changes in reported.items() if changes is not None}
 
     @property
     def hints_total(self) -> int:
-        """Hints kept by all nodes together."""
+        """The number of pending hints across all nodes."""
         return sum(queue.now.count for queue in self.hints.values())
 
     @property
     def conflicts(self) -> int:
-        """Keys with siblings. The owners of a key all count it, so for each set of owners the
-        highest count of any answering node is taken."""
-        told = [node.said for node in self.nodes.values() if node.answers]
-        told = told or [node.said for node in self.nodes.values()]
-        most: dict[str, int] = {}
-        for said in told:
-            for owners, count in said.conflicts_of.items():
-                most[owners] = max(count, most.get(owners, 0))
-        return sum(most.values())
+        """The number of keys with siblings.
+
+        Every replica of a key counts it, so this sums the highest count reported for each replica
+        set.
+        """
+        snapshots = [node.said for node in self.nodes.values() if node.answers]
+        snapshots = snapshots or [node.said for node in self.nodes.values()]
+        highest: dict[str, int] = {}
+        for snapshot in snapshots:
+            for replicas, count in snapshot.conflicts_of.items():
+                highest[replicas] = max(count, highest.get(replicas, 0))
+        return sum(highest.values())
