@@ -1,23 +1,23 @@
-"""The dashboard: what it knows of a cluster (`view`), and how it shows that (`tui`).
+"""The dashboard, a Textual application built on `kvctl.analysis`.
 
-The dashboard: a Textual application over `kvctl.analysis`.
+    feed ──▶ ReadOnlyApp.observe ──▶ reduce ──▶ view      (immediate; nothing is drawn)
+    timer, a few times per second ──▶ RenderContext ──▶ current page ──▶ changed rows
 
-    feed ──▶ WatchingApp.observe ──▶ reduce ──▶ view      (at once; nothing is drawn)
-    timer, a few times per second ──▶ Scene ──▶ the page shown ──▶ rows that changed
+Suggested reading order:
 
-Read in this order:
+* `app_base`: the read-only base application, with the feed, lookups and paint timer. `screens` has
+  the main screen and the base class for dialogs.
+* `actions`: changes to the cluster. `actions.controller` runs and undoes them.
+* `app`: the complete application, with navigation, the palette and commands. `keymap` has the key
+  bindings.
+* `render_context`: the input to a page, which is the view plus values derived from it.
+* `pages`: one class per page, built from `widgets`.
+* `command_line`: parsing and completion of the commands typed after a colon.
+* `dialogs`: menus, confirmation, help, the partition planner and the value editor.
+* `lookups`: on-demand queries for data that only one page needs.
+* `web`, `export` and `asciicast`: the browser version, exported files and asciinema output.
 
-* `watching_app`: the read-only half: the feed, lookups, the widgets, and the timer that paints.
-  `screens`: what the widgets are on.
-* `actions`: changes to the cluster. `acting_app` there is the other half: it runs and undoes them.
-* `app`: the whole application: keys, palette and commands. `key_map` has the keys.
-* `scene`: the input of a page: the view, and what is computed from it.
-* `pages`: one class for each screen. `widgets`: their parts.
-* `command_line`: actions as commands, typed after a colon.
-* `dialogs`: menus, questions, help, planning a partition, editing a value.
-* `lookups`: what single pages read from the cluster.
-* `doors`: the dashboard in a browser, files it writes, a replay for asciinema.
-
-The dashboard attaches to a running cluster, and may be closed or killed at any time. No headless
-command imports this package, because Textual alone takes longer to load than a `kvctl get` runs.
+The dashboard attaches to a running cluster and can be closed or killed at any time. Headless
+commands must not import this package, because importing Textual takes longer than an entire
+`kvctl get`.
 """

@@ -1,7 +1,6 @@
-"""The dashboard application: what the keys, the palette and typed commands do.
+"""The complete dashboard application: navigation, the command palette and typed commands.
 
-It extends `watching_app`, which shows the cluster, and `acting_app`, which changes it. Here is what
-leads to the pages and dialogs.
+It extends `ReadOnlyApp`, which displays the cluster, and `WritableApp`, which changes it.
 """
 
 from __future__ import annotations
@@ -42,21 +41,22 @@ PAGES_BEFORE_MAX = 20
 
 
 class KvctlApp(ActingApp):
-    """Shows one cluster, and changes it."""
+    """The interactive dashboard for one cluster."""
 
     BINDINGS: ClassVar[list[BindingType]] = keymap.BINDINGS
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self._pages_before: list[str] = []
-        """The pages that escape returns to, the nearest last."""
+        """The pages that Escape returns to, most recent last."""
         self._is_told_of_k = False
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Disable keys with priority while a text is typed or a dialog needs them.
+        """Disable priority bindings while the user is typing or a dialog needs their keys.
 
-        The application handles such keys before it passes on the next one. So text that is typed or
-        pasted right after one that opens the prompt goes there, not to the table or a question.
+        A priority binding is handled before the next key is dispatched. Text that is typed or
+        pasted right after the key that opens the prompt therefore goes to the prompt, not to a
+        table or dialog.
         """
         if action in ("command", "filter", "walk", "quorum", "seek", "tell_of_k"):
             if self.is_typing or (action == "seek" and self._replay is None):
@@ -68,22 +68,22 @@ class KvctlApp(ActingApp):
         return True
 
     def _leave_dialog(self) -> None:
-        """Cancel an open dialog, before a field on the page gets the keys."""
+        """Dismiss any open dialog, so that the prompt can take the focus."""
         if isinstance(self.screen, Dialog):
             self.screen.dismiss()
 
     def action_interrupt(self) -> None:
-        """Leave, whatever is open; the cluster goes on. With a selected text, copy it instead."""
+        """Copy the selected text, or else quit from any screen. The cluster keeps running."""
         if getattr(self.focused, "selected_text", "") or self.screen.get_selected_text():
             raise SkipAction
         self.exit()
 
     def action_renamed(self, before: str, now: str, what: str) -> None:
-        """Name the key that does what this one did in the release before."""
+        """Show the new binding for a key that has been remapped."""
         self.notify_line(f"{before} has been remapped; press {now} to {what}", DIM)
 
     def action_tell_of_k(self) -> None:
-        """Say once that k, which moves up, no longer kills."""
+        """Show a one-time notice that `k` moves the cursor up and that `K` kills a node."""
         if not self._is_told_of_k and not self.is_read_only:
             self._is_told_of_k = True
             self.notify_line(
@@ -91,10 +91,10 @@ class KvctlApp(ActingApp):
             )
         raise SkipAction
 
-    # ------------------------------------------------------------ looking
+    # ------------------------------------------------------------ navigation
 
     def action_show_page(self, name: str) -> None:
-        """Show another page."""
+        """Switch to a page, and remember the current one for Escape."""
         if name != self.page.NAME:
             self._pages_before = [*self._pages_before[-PAGES_BEFORE_MAX:], self.page.NAME]
         self._show_page(name)
@@ -107,17 +107,17 @@ class KvctlApp(ActingApp):
         self.page.focus_first()
 
     def action_show_node(self, page: str, node: str) -> None:
-        """Show another page, and this node there."""
+        """Switch to `page` and select `node` on it."""
         self.action_show_page(page)
         self.page.show_node(node)
 
     def action_open(self) -> None:
-        """Show what is under the cursor in full, and what can be done with it."""
+        """Open the context menu for the item under the cursor."""
         menu = None if self.scene is None else self.page.menu(self.scene)
         if menu is None:
             self.notify_line("nothing is selected", DIM)
             return
-        allowed = [one for one in menu.choices if not (one.acts and self.is_read_only)]
+        allowed = [item for item in menu.choices if not (item.acts and self.is_read_only)]
         dialog = MenuDialog(menu._replace(choices=allowed), self.cluster_option)
         self.push_screen(dialog, self._on_choice)
 
@@ -134,7 +134,7 @@ class KvctlApp(ActingApp):
             self.story.go_on()
 
     def action_export_screen(self) -> None:
-        """Write the screen as an SVG file into the working directory."""
+        """Save a screenshot as an SVG file in the working directory."""
         if self.is_web:
             self.notify_line("the web dashboard cannot save files", DIM)
             return
@@ -147,7 +147,7 @@ class KvctlApp(ActingApp):
             self.notify_line(f"saved screenshot to {name}", OK)
 
     def action_filter(self) -> None:
-        """Ask for a text, and show only rows of this page that contain it, while it is typed."""
+        """Prompt for a filter, and apply it to the current page as the user types."""
         self._leave_dialog()
         self.query_one(PromptLine).ask("/", self._set_filter, before=self.text_filter)
 
@@ -155,23 +155,23 @@ class KvctlApp(ActingApp):
         self.filters[self.page.NAME] = text
         self.paint()
         if self.page.choosing_table is not None:
-            # Who filters for a node means it.
+            # Filtering down to a node counts as selecting it deliberately.
             self.page.choosing_table.has_strayed = False
 
     def action_step_back(self) -> None:
-        """Clear the filter, undo the last step on this page, or show the page before."""
+        """Clear the filter, go back within the page, or return to the previous page."""
         if self.text_filter:
             self._set_filter("")
         elif not self.page.step_back() and self._pages_before:
             self._show_page(self._pages_before.pop())
 
     def action_walk(self) -> None:
-        """Ask for a key and show its owners."""
+        """Prompt for a key and show its replicas on the ring."""
         self._leave_dialog()
         self.query_one(PromptLine).ask("locate key: ", self.action_walk_key)
 
     def action_walk_key(self, key: str) -> None:
-        """Show the owners of a key."""
+        """Show the replicas of `key` on the overview page."""
         self.action_show_page(OverviewPage.NAME)
         self.query_one(OverviewPage).walk(key)
         self.paint()
@@ -181,14 +181,14 @@ class KvctlApp(ActingApp):
             if key:
                 self.call_later(self.simulate_key, key)
 
-        explained = [] if self.scene is None else explanations_of(self.page, self.scene)
+        explanations = [] if self.scene is None else explanations_of(self.page, self.scene)
         can_act = not self.is_read_only
         pages = [
             Key(key, f"{name}: {self.page_class(name).SUMMARY}") for key, name in self.PAGES.items()
         ]
         text = help_text(
             self.page,
-            explained,
+            explanations,
             can_act=can_act,
             pages=pages,
             commands=self.typed_commands(),
@@ -200,24 +200,24 @@ class KvctlApp(ActingApp):
             self.push_screen(CommandPalette(placeholder="search pages and commands"))
 
     def get_system_commands(self, screen: Screen[Any]) -> Iterable[SystemCommand]:
-        """The content of the command palette: every page and every command."""
+        """Yield a command palette entry for every page and command."""
         for name in self.PAGES.values():
             summary = self.page_class(name).SUMMARY
             yield SystemCommand(name, summary, partial(self.action_show_page, name))
         for usage, summary in self.typed_commands():
-            # Titles are markup, in which `[ID]` would be a style. Textual's own `escape` handles
-            # only lower-case ones.
-            ask = partial(self._ask_command, f"{usage.split()[0]} ")
-            yield SystemCommand(usage.replace("[", r"\["), summary, ask)
+            # Titles are parsed as markup, so `[ID]` would be read as a style. Textual's `escape`
+            # handles only lower-case tags.
+            open_prompt = partial(self._ask_command, f"{usage.split()[0]} ")
+            yield SystemCommand(usage.replace("[", r"\["), summary, open_prompt)
 
     # ------------------------------------------------------------ commands
 
     def typed_commands(self) -> Sequence[tuple[str, str]]:
-        """The usage of each command that can be typed, and what it does."""
+        """Return the usage line and summary of each command that can be typed."""
         return USAGES
 
     def complete_command(self, text: str) -> str:
-        """The typed line with its last word completed, or ""."""
+        """Return `text` with its last word completed, or "" if there is no completion."""
         return completed(text, self.view, tuple(self.PAGES.values()))
 
     def action_command(self) -> None:
@@ -232,18 +232,18 @@ class KvctlApp(ActingApp):
     def run_command(self, text: str) -> None:
         """Run a typed command."""
         pages = tuple(self.PAGES.values())
-        meant = self.understood(parse_command, text, self.view, pages) if text else None
-        if isinstance(meant, str):
-            self.call_next(self.run_action, meant)
-        elif meant is not None:
-            self.query_one(OverviewPage).walk("")  # the ring shows what was done now
-            self.do(meant)
-            if meant.words[0] == "merkle":
+        resolved = self.understood(parse_command, text, self.view, pages) if text else None
+        if isinstance(resolved, str):
+            self.call_next(self.run_action, resolved)
+        elif resolved is not None:
+            self.query_one(OverviewPage).walk("")  # let the ring show the new operation
+            self.do(resolved)
+            if resolved.words[0] == "merkle":
                 self.action_show_page("merkle")
-                self.page.show_pair(*meant.words[1:])
+                self.page.show_pair(*resolved.words[1:])
                 self._set_filter("")
 
     def action_quorum(self) -> None:
-        """Change R, W or the mode, live."""
+        """Open the prompt with a command that changes R, W or the quorum mode."""
         quorum = self.view.quorum
         self._ask_command(f"config set r={quorum.r} w={quorum.w} mode={quorum.mode}")

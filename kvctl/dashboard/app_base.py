@@ -1,16 +1,16 @@
-"""The read-only half of the application: its widgets, the feed's sink, and the timer that paints.
+"""The read-only base application: the widget layout, the feed's sink and the paint timer.
 
-    feed ─▶ observe ─▶ view ─▶ (timer) ─▶ scene ─▶ the page shown
+    feed ─▶ observe ─▶ view ─▶ (timer) ─▶ render context ─▶ current page
 
-Observations change the view at once and draw nothing. A timer paints the page shown, but only if
-the scene or the page changed; and it is painted after every action. Freezing keeps the picture,
-while the view goes on. Data for a single page is looked up in a thread while that page is shown, so
-the screen never waits for a node.
+Observations update the view immediately but draw nothing. The current page is painted on a timer
+and after every action, but only if the render context or the page has changed. Freezing holds the
+display while the view keeps updating. Data that only one page needs is fetched in a thread while
+that page is visible, so the UI never waits for a node.
 
-The first picture needs the overview and the lines above and below it. All else is loaded when that
-picture is shown: the other pages with their modules, and the prompt. That takes longer than the
-picture itself. Whatever a person does, by key, click or command, is an action of Textual, and
-`run_action` lets every action wait until the rest is there. So no other code has to know of it.
+The first frame needs only the overview, the header and the footer. The other pages, their modules
+and the prompt take longer to load than that frame, so they are loaded after it is drawn. Every key
+press, click and command is a Textual action, and `run_action` makes each action wait for loading to
+finish, so no other code needs to be aware of the delay.
 """
 
 from __future__ import annotations
@@ -64,23 +64,23 @@ if TYPE_CHECKING:
 
 PAINTS_PER_S = 3
 FIRST_PICTURE_S = 0.3
-"""Maximum time that the first picture waits for the answers of all nodes."""
+"""How long the first frame waits for all nodes to respond."""
 FEED_RETRY_S = 2.0
 LOOKUP_INTERVAL_S = 1.0
 LOOKUP_SHARE_MAX = 0.1
-"""Maximum share of time spent on lookups, however long one takes."""
+"""The maximum fraction of time spent on lookups, however slow each one is."""
 LOOKUP_RETRY_MAX_S = 3.0
-"""Maximum pause after a lookup that a fault left incomplete, which mostly waited for timeouts."""
+"""The maximum delay before retrying an incomplete lookup, whose time was mostly timeouts."""
 SEEK_MS = 5000
-"""One step through a replay."""
+"""How far one seek step moves in a replay."""
 
 
 class WatchingApp(App[None]):
-    """Shows one cluster."""
+    """A dashboard that displays one cluster without changing it."""
 
     TITLE = "kvctl dashboard"
     PAGES: ClassVar[Mapping[str, str]] = PAGES
-    """Key → the name of its page."""
+    """Page names by key binding."""
     HORIZONTAL_BREAKPOINTS = WIDTHS
     VERTICAL_BREAKPOINTS = HEIGHTS
     CSS = """
@@ -112,34 +112,34 @@ class WatchingApp(App[None]):
         cluster_option: str = "",
         story: Story | None = None,
     ) -> None:
-        """`open_lookups`: None: only the feed's data is shown.
+        """Create the application.
 
-        `cluster_option`: the cluster to name in commands; "" if it is kvctl's default.
-
-        `paints_per_s` 0: only `paint` paints and only `look_up` looks things up, for tests.
-
-        `story`: shown beside the picture.
+        * `open_lookups`: a factory for on-demand queries. If None, only the feed's data is shown.
+        * `paints_per_s`: the paint rate. Tests pass 0, then call `paint` and `look_up` themselves.
+        * `cluster_option`: the cluster name to show in commands, or "" for the default cluster.
+        * `narration`: text to show below the current page.
         """
-        # Only terminal colours together with NO_COLOR make Textual send no colours.
+        # Textual omits color codes only if NO_COLOR is combined with ANSI colors.
         super().__init__(ansi_color=True if "NO_COLOR" in os.environ else None)
         self._for_terminal: list[LineFilter] = [InAscii()] if ascii else []
         if self.console.color_system == "standard":
-            # No colour of the 16 is close to the usual theme's backgrounds. This theme has none.
+            # None of the 16 colors is close to the default theme's backgrounds, so use a theme
+            # without backgrounds.
             self.theme = "ansi-dark"
             self._for_terminal.append(OnBlack())
         self.set_class(ascii, "-ascii")
         self.set_class(story is not None, "-told")
         self.page: Page = OverviewPage()
-        """The page shown."""
+        """The current page."""
         self.view = ClusterView()
-        """The current view, even while the picture is frozen."""
+        """The latest view, which keeps updating while the display is frozen."""
         self.scene: Scene | None = None
-        """The last scene painted."""
+        """The context of the most recent paint."""
         self.frozen: ClusterView | None = None
         self.story = story
         self.cluster_option = cluster_option
         self.filters: dict[str, str] = {}
-        """Page → the text that its rows must contain."""
+        """The filter text of each page, by page name."""
         self._feed = feed
         self._replay = feed if isinstance(feed, ReplayFeed) else None
         self._clock = clock
@@ -153,21 +153,21 @@ class WatchingApp(App[None]):
         self._problem = ""
         self._waiting = 0
         self._told_versions: set[str] = set()
-        """The nodes of which was said that they run another version."""
+        """The nodes that have already been reported as running a different version."""
         self._loading = asyncio.Lock()
         self._is_whole = False
-        """Whether all is loaded."""
+        """Whether all pages and the prompt are mounted."""
 
     def page_class(self, name: str) -> type[Page]:
-        """The class of one of its pages."""
+        """Return the class of the page called `name`."""
         return page_class(name)
 
     def get_line_filters(self) -> Sequence[LineFilter]:
-        """Textual's way to change everything that is drawn."""
+        """Add the filters for limited terminals, which Textual applies to all output."""
         return [*super().get_line_filters(), *self._for_terminal]
 
     def get_default_screen(self) -> MainScreen:
-        """Textual's way to choose the first screen."""
+        """Return the main screen, with its size classes already set."""
         return MainScreen(self.size)
 
     def compose(self) -> ComposeResult:
@@ -183,7 +183,7 @@ class WatchingApp(App[None]):
             yield WrappedText(id="keys")
 
     async def load_rest(self) -> None:
-        """Load what the first picture does not need, unless it is there already."""
+        """Mount the remaining pages and the prompt, unless they are already mounted."""
         async with self._loading:
             if self._is_whole:
                 return
@@ -202,16 +202,16 @@ class WatchingApp(App[None]):
         default_namespace: DOMNode | None = None,
         namespaces: Mapping[str, DOMNode] | None = None,
     ) -> bool:
-        """Run an action when everything is loaded that it may need, and show what it changed."""
+        """Run a Textual action once loading has finished, then schedule a repaint."""
         await self.load_rest()
         is_handled = await super().run_action(action, default_namespace, namespaces)
         self.page.revision += 1
-        self.call_later(self.paint)  # once for keys that came in a row
+        self.call_later(self.paint)  # a burst of keys is painted only once
         return is_handled
 
     def on_mount(self) -> None:
-        """Begin to watch and to paint."""
-        # After a return from the shell, its output covers the picture.
+        """Start the feed, paint and lookup workers."""
+        # Redraw after a suspend, because the shell's output has overwritten the screen.
         self.app_resume_signal.subscribe(self, lambda _: self.refresh(layout=True))
         self.run_worker(self._watch(), name="feed")
         if self._paints_per_s:
@@ -227,29 +227,29 @@ class WatchingApp(App[None]):
         self.call_after_refresh(self.paint)
 
     def on_resize(self) -> None:
-        """Choose the columns and keys for the new size."""
+        """Repaint with the columns and key hints that fit the new size."""
         self.call_after_refresh(self.paint)
 
     @property
     def is_read_only(self) -> bool:
-        """Whether it cannot change the cluster."""
+        """Whether the dashboard cannot change the cluster."""
         return True
 
     @property
     def is_typing(self) -> bool:
-        """Whether a field for text gets the keys."""
-        # Fields for one line and for several have this in common, and no class.
+        """Whether a text field has the focus."""
+        # `Input` and `TextArea` share this attribute, but have no text-specific base class.
         return hasattr(self.focused, "selected_text")
 
     @property
     def text_filter(self) -> str:
-        """The text that rows of the page shown must contain."""
+        """The filter text of the current page."""
         return self.filters.get(self.page.NAME, "")
 
-    # ------------------------------------------------------------ watching
+    # ------------------------------------------------------------ feed
 
     async def _watch(self) -> None:
-        """Run the feed; if it breaks, show that and try again."""
+        """Run the feed. If it fails, show the error and retry."""
         while True:
             try:
                 await self._feed.run(self)
@@ -259,7 +259,7 @@ class WatchingApp(App[None]):
                 await asyncio.sleep(FEED_RETRY_S)
 
     def observe(self, observation: Observation) -> None:
-        """Apply an observation of the feed."""
+        """Apply an observation from the feed."""
         before, self.view = self.view, reduce(self.view, observation)
         if before.cluster_id != self.view.cluster_id and before.cluster_id:
             self.on_another_cluster()
@@ -272,18 +272,18 @@ class WatchingApp(App[None]):
             self._tell_versions()
 
     def _tell_versions(self) -> None:
-        """Say that more nodes run another version, with what ends that; and when it has ended."""
+        """Warn when more nodes are found to run a different version, and report when none do."""
         others = other_versions(self.view)
         if others.keys() - self._told_versions:
             self._told_versions |= others.keys()
-            sentence = still_run(others)
-            self.notify_line(sentence, WARN, command=("restart", "--all"), stays=True)
+            message = still_run(others)
+            self.notify_line(message, WARN, command=("restart", "--all"), stays=True)
         elif self._told_versions and not others:
             self._told_versions = set()
             self.notify_line(f"no nodes are running a version other than {VERSION}", OK)
 
     def on_another_cluster(self) -> None:
-        """Start again: the cluster was purged, and a new one has its name."""
+        """Reset the pages after the cluster was purged and recreated with the same name."""
         self._lookups = None
         for page in self.query(Page):
             page.forget()
@@ -291,19 +291,19 @@ class WatchingApp(App[None]):
         self.notify_line(f"cluster {name!r} was recreated; cleared the dashboard's history")
 
     def replace(self, view: ClusterView) -> None:
-        """Use the view after a jump in a replay."""
+        """Replace the view after a replay seeks to another position."""
         self.view = view
         self._problem = ""
 
     @property
     def now_ms(self) -> int:
-        """The time of the picture: the clock, or the position of a replay."""
+        """The displayed time: the wall clock, or the playback position in a replay."""
         return self._clock() if self._replay is None else self._replay.position_ms
 
-    # ------------------------------------------------------------ freezing and replaying
+    # ------------------------------------------------------------ freeze and replay controls
 
     def action_freeze(self) -> None:
-        """Freeze or unfreeze the picture. A replay is paused or resumed."""
+        """Freeze or unfreeze the display. In a replay, pause or resume playback."""
         if self._replay is not None:
             self._replay.paused = not self._replay.paused
             self.notify_line("replay paused" if self._replay.paused else "replay resumed")
@@ -312,28 +312,28 @@ class WatchingApp(App[None]):
             self._waiting = 0
 
     def action_seek(self, steps: int) -> None:
-        """Jump in a replay, by steps of five seconds."""
+        """Seek a replay forward or backward in steps of `SEEK_MS`."""
         if self._replay is not None:
             self._replay.seek(self._replay.position_ms + steps * SEEK_MS)
 
     def action_speed(self, steps: int) -> None:
-        """Play a replay faster or slower."""
+        """Speed up or slow down a replay."""
         if self._replay is not None:
             change_speed(self._replay, steps)
 
-    # ------------------------------------------------------------ looking things up
+    # ------------------------------------------------------------ lookups
 
     def look_now(self) -> None:
-        """Run the lookup of the page shown as soon as possible."""
+        """Run the current page's lookup as soon as possible."""
         self._look_now.set()
 
     async def _look_up_for_ever(self) -> None:
-        """Run the lookups of the page shown, about once per second."""
+        """Run the current page's lookup about once per second."""
         while True:
-            began_s = time.monotonic()
+            started_s = time.monotonic()
             self._look_now.clear()
             await self.look_up()
-            pause_s = max(LOOKUP_INTERVAL_S, (time.monotonic() - began_s) / LOOKUP_SHARE_MAX)
+            pause_s = max(LOOKUP_INTERVAL_S, (time.monotonic() - started_s) / LOOKUP_SHARE_MAX)
             if self.page.awaits_recovery:
                 pause_s = min(pause_s, LOOKUP_RETRY_MAX_S)
             with suppress(TimeoutError):
@@ -341,7 +341,7 @@ class WatchingApp(App[None]):
                     await self._look_now.wait()
 
     async def look_up(self) -> None:
-        """Run the lookup of the page shown, in a thread."""
+        """Run the current page's lookup in a thread."""
         page, cluster_id, open_lookups = self.page, self.view.cluster_id, self._open_lookups
         if open_lookups is None or self.frozen or not page.is_attached:
             return
@@ -351,20 +351,20 @@ class WatchingApp(App[None]):
         try:
             if self._lookups is None:
                 self._lookups = await asyncio.to_thread(open_lookups)
-            answer = await asyncio.to_thread(lookup, self._lookups)
+            result = await asyncio.to_thread(lookup, self._lookups)
         except StoreError as error:
             page.on_lookup_failed(error)
             return
         if cluster_id == self.view.cluster_id:
-            if isinstance(answer, Observation):
-                self.observe(answer)
-            page.take(answer)
+            if isinstance(result, Observation):
+                self.observe(result)
+            page.take(result)
 
     # ------------------------------------------------------------ painting
 
     async def _paint_for_ever(self) -> None:
-        """Paint the first picture as soon as possible, and then a few times per second."""
-        with suppress(TimeoutError):  # a node or the whole cluster is away: the picture says so
+        """Paint the first frame as soon as possible, then repaint a few times per second."""
+        with suppress(TimeoutError):  # the frame will show which nodes are not responding
             async with asyncio.timeout(FIRST_PICTURE_S):
                 while not self.view.is_complete:
                     await asyncio.sleep(0.01)
@@ -373,7 +373,8 @@ class WatchingApp(App[None]):
         self.call_after_refresh(is_drawn.set)
         await is_drawn.wait()
         await self.load_rest()
-        # The command that began this process switched the collector off. What is loaded now stays.
+        # The CLI disabled garbage collection for startup. Everything loaded so far is permanent, so
+        # exclude it from collection.
         gc.freeze()
         gc.enable()
         while True:
@@ -381,11 +382,11 @@ class WatchingApp(App[None]):
             self.paint()
 
     def paint(self) -> None:
-        """Paint the page shown, if anything has changed."""
+        """Paint the current page if anything has changed."""
         if not self.is_running:
             return
         page, replay = self.page, self._replay
-        scene = Scene(
+        context = Scene(
             self.view if self.frozen is None else self.frozen,
             now_ms=self.now_ms,
             kind=self._feed.kind,
@@ -398,14 +399,14 @@ class WatchingApp(App[None]):
             read_only=self.is_read_only,
             in_signs=self._in_signs,
         )
-        # Ages grow with the clock. While the nodes answer, each of their answers renews them.
-        seen_ms, sizes = scene.now_ms // QUIET_INTERVAL_MS, self._sizes()
-        painted = (scene, seen_ms, page.NAME, page.revision, sizes)
+        # Displayed ages must advance with the clock even if no response triggers a repaint.
+        tick, sizes = context.now_ms // QUIET_INTERVAL_MS, self._sizes()
+        painted = (context, tick, page.NAME, page.revision, sizes)
         if painted == self._painted:
             return
-        self._painted, self.scene = painted, scene
-        page.paint(scene)
-        header = header_text(scene, max(20, self.size.width), [page.NAME, page.trail])
+        self._painted, self.scene = painted, context
+        page.paint(context)
+        header = header_text(context, max(20, self.size.width), [page.NAME, page.trail])
         self.query_one("#header", TextPane).show(header)
         keys = keys_for(page, can_act=not self.is_read_only, is_replay=replay is not None)
         lines = keys_lines(tuple(self.PAGES.items()), page.NAME, keys, self.size)
@@ -417,16 +418,16 @@ class WatchingApp(App[None]):
         self.call_after_refresh(self._paint_if_resized, sizes)
 
     def _sizes(self) -> tuple[Size, ...]:
-        """The room of what fills it with text."""
+        """Return the sizes of the screen and of the widgets whose content depends on their size."""
         return (self.size, *(pane.size for pane in self.page.query("TextPane, FixedTable")))
 
     def _paint_if_resized(self, sizes: tuple[Size, ...]) -> None:
-        """Paint for the room that there is after the last paint, if it assumed another."""
+        """Paint again if the last paint changed the sizes that it was computed for."""
         if self._sizes() != sizes:
             self.paint()
 
     def on_replay_bar_jumped(self) -> None:
-        """Somebody clicked on a moment of the recording."""
+        """Repaint after the user clicks on the replay bar."""
         self.paint()
 
     def notify_line(
@@ -438,14 +439,14 @@ class WatchingApp(App[None]):
         *,
         stays: bool = False,
     ) -> None:
-        """Show a message above the keys. `command`: the equivalent command, without `kvctl`.
+        """Show a message in the status bar, with the equivalent `kvctl` arguments in `command`.
 
-        It disappears after a while, unless it `stays` until the next message.
+        The message expires after a while. If `sticky` is set, it remains until the next message.
         """
         line = command_line(command, self.cluster_option)
         self.query_one(NoticeLine).say(sentence, style, hint, line, stays=stays)
 
 
 def wall_clock_ms() -> int:
-    """The clock of a live dashboard."""
+    """Return the wall-clock time in milliseconds."""
     return time.time_ns() // 1_000_000

@@ -1,13 +1,13 @@
-"""Writes a replay of the dashboard as an asciicast, for asciinema in a terminal or a web page.
+"""Export of a dashboard replay as an asciicast, which asciinema plays in a terminal or web page.
 
     {"version": 2, "width": 120, "height": 35, ...}
-    [0.0, "o", "..."]                seconds, and the output to the terminal
+    [0.0, "o", "..."]                elapsed seconds and terminal output
     [1.25, "o", "..."]
 
-The dashboard plays the recording on a hidden terminal, and its output is kept. So the cast has the
-same colours and characters, and making it takes as long as playing it.
+The dashboard plays the recording on a hidden pseudo-terminal, whose output is captured. The cast
+therefore has the same colors and characters, and takes as long to create as to play.
 
-Source: asciinema's description of the asciicast format, version 2.
+The format follows asciinema's asciicast v2 specification.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from kvctl.errors import OutputError
 WIDTH: Final = 120
 HEIGHT: Final = 35
 STILL_S: Final = 1.0
-"""How long the last picture stays, in seconds."""
+"""How long the last frame is held, in seconds."""
 _START_S: Final = 30.0
 _LEAVE_S: Final = 5.0
 _READ_BYTES: Final = 64 * 1024
@@ -36,11 +36,11 @@ _OF_THIS_TERMINAL: Final = frozenset(("COLUMNS", "LINES", "NO_COLOR"))
 
 
 def write_cast(out: IO[str], command: Sequence[str], *, seconds: float, title: str) -> int:
-    """Run a dashboard for `seconds` after its first picture. Returns the number of events written.
+    """Capture `command` for `seconds` after its first output, and return the number of events.
 
-    Raises `OutputError` if the dashboard ends early.
+    Raise `OutputError` if the dashboard exits early.
     """
-    head = {
+    header = {
         "version": 2,
         "width": WIDTH,
         "height": HEIGHT,
@@ -48,45 +48,45 @@ def write_cast(out: IO[str], command: Sequence[str], *, seconds: float, title: s
         "title": title,
         "env": {"TERM": "xterm-256color"},
     }
-    out.write(json.dumps(head) + "\n")
+    out.write(json.dumps(header) + "\n")
     decode = codecs.getincrementaldecoder("utf-8")("replace").decode
-    pieces, began_s, ends_s = 0, 0.0, time.monotonic() + _START_S
+    event_count, started_s, deadline_s = 0, 0.0, time.monotonic() + _START_S
     with _hidden_terminal(command) as terminal:
-        while (left_s := ends_s - time.monotonic()) > 0:
-            if not select.select([terminal], [], [], left_s)[0]:
+        while (remaining_s := deadline_s - time.monotonic()) > 0:
+            if not select.select([terminal], [], [], remaining_s)[0]:
                 break
             try:
                 data = os.read(terminal, _READ_BYTES)
-            except OSError:  # Linux raises it when the other side is closed
+            except OSError:  # Linux raises this when the other end is closed
                 data = b""
             if not data:
                 raise OutputError("the replay exited early; see the cast file for its output")
             now_s = time.monotonic()
-            if not pieces:
-                began_s, ends_s = now_s, now_s + seconds + STILL_S
-            pieces += 1
-            piece = [round(now_s - began_s, 6), "o", decode(data)]
-            out.write(json.dumps(piece, ensure_ascii=False) + "\n")
-    return pieces
+            if not event_count:
+                started_s, deadline_s = now_s, now_s + seconds + STILL_S
+            event_count += 1
+            event = [round(now_s - started_s, 6), "o", decode(data)]
+            out.write(json.dumps(event, ensure_ascii=False) + "\n")
+    return event_count
 
 
 @contextmanager
 def _hidden_terminal(command: Sequence[str]) -> Iterator[int]:
-    """Run a command on a pseudo-terminal; gives its near end. The command ends with the block."""
-    near, far = os.openpty()
-    termios.tcsetwinsize(far, (HEIGHT, WIDTH))
+    """Run `command` on a pseudo-terminal and yield the master end. Stop the command on exit."""
+    master, slave = os.openpty()
+    termios.tcsetwinsize(slave, (HEIGHT, WIDTH))
     environment = {name: text for name, text in os.environ.items() if name not in _OF_THIS_TERMINAL}
     process = subprocess.Popen(
         command,
-        stdin=far,
-        stdout=far,
-        stderr=far,
+        stdin=slave,
+        stdout=slave,
+        stderr=slave,
         start_new_session=True,
         env={**environment, "TERM": "xterm-256color", "COLORTERM": "truecolor"},
     )
-    os.close(far)
+    os.close(slave)
     try:
-        yield near
+        yield master
     finally:
         process.terminate()
         try:
@@ -94,4 +94,4 @@ def _hidden_terminal(command: Sequence[str]) -> Iterator[int]:
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
-        os.close(near)
+        os.close(master)

@@ -1,8 +1,8 @@
-"""The command line of the dashboard: `:` and a command of `kvctl`, or the name of a page.
+"""The dashboard's command line, which accepts a `kvctl` command or a page name after `:`.
 
     :kill n2     :config set r=1 w=3     :partition n1,n2 n3,n4     :where user:1     :nodes
 
-A leading `kvctl` is optional. The tab key completes commands and their arguments (`completed`).
+A leading `kvctl` is optional. Tab completes commands and their arguments (see `complete_line`).
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ IN_A_SHELL = frozenset(
         *("schema", "up", "version", "wait", "why"),
     )
 )
-"""The commands of `kvctl` that have nothing of their kind here."""
+"""The `kvctl` commands that have no dashboard equivalent."""
 _SEE_HELP = "type `:help` to list the commands"
 
 
 def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Meaning:
-    """What a typed line means. Raises `InvalidRequestError` with a sentence and a hint."""
+    """Resolve a typed line to an action. Raise `InvalidRequestError` if the line is invalid."""
     try:
         words = words_of(text)
     except ValueError as error:
@@ -51,16 +51,16 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Meaning
             hint=did_you_mean(name, [*COMMANDS, *pages]) or _SEE_HELP,
         )
     if "--" in arguments:
-        # Only arguments follow it, and here it has no other meaning.
+        # `--` only marks the end of the options, so it can be dropped here.
         arguments.remove("--")
     return meaning(view, name, *arguments)
 
 
 def completed(text: str, view: ClusterView, pages: Sequence[str]) -> str:
-    """The line with its last word completed, or "".
+    """Return `text` with its last word completed, or "" if there is no completion.
 
-    The first command, page or argument that fits is taken. A space follows what is complete and can
-    go on, as in a shell.
+    The first matching command, page or argument wins. As in a shell, a space is appended to a
+    command that takes arguments.
     """
     before, _, word = text.rpartition(" ")
     name, _, given = before.strip().partition(" ")
@@ -68,21 +68,21 @@ def completed(text: str, view: ClusterView, pages: Sequence[str]) -> str:
         choices: Iterable[str] = [*COMMANDS, *pages]
     elif name in COMMANDS:
         # Commas separate the nodes of a group.
-        begun, comma, word = word.rpartition(",")
-        before = f"{before} {begun}{comma}" if comma else f"{before} "
-        taken = set(given.replace(",", " ").split()) | set(begun.split(","))
-        choices = [one for one in COMMANDS[name].arguments(view) if one not in taken]
+        group_prefix, comma, word = word.rpartition(",")
+        before = f"{before} {group_prefix}{comma}" if comma else f"{before} "
+        used = set(given.replace(",", " ").split()) | set(group_prefix.split(","))
+        choices = [choice for choice in COMMANDS[name].arguments(view) if choice not in used]
     else:
         return ""
-    found = next((one for one in choices if one.startswith(word)), "") if word else ""
-    if not found:
+    completion = next((choice for choice in choices if choice.startswith(word)), "") if word else ""
+    if not completion:
         return ""
-    takes_more = not name and found in COMMANDS and " " in COMMANDS[found].usage
-    return f"{before}{found}{' ' * takes_more}"
+    takes_more = not name and completion in COMMANDS and " " in COMMANDS[completion].usage
+    return f"{before}{completion}{' ' * takes_more}"
 
 
 def _without_cluster(words: list[str], view: ClusterView) -> list[str]:
-    """Remove the cluster option, which copied commands may have. Other clusters are refused."""
+    """Remove the `-c` option that a pasted command may have, and reject any other cluster."""
     if words[:1] != ["-c"]:
         return words
     if words[1:2] != [view.cluster]:

@@ -1,4 +1,4 @@
-"""Writes new files into the working directory."""
+"""Export of screenshots and timelines to new files in the working directory."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ _OUTSIDE_FONTS = re.compile(r"@font-face\s*\{[^}]*\}")
 
 
 def write_new_file(stem: str, suffix: str, content: str) -> str:
-    """Write `stem.suffix`, or `stem-2.suffix` if that exists. Returns the name.
+    """Write `stem.suffix`, or `stem-2.suffix` and so on if it exists, and return the name.
 
-    A stem may contain the cluster name of a recording, so it must not lead to another directory.
-
-    Only this user may read the file, because it may contain keys. Raises `HomeError`.
+    The stem is sanitized because it may contain a cluster name from a recording, which must not be
+    able to point to another directory. The file is readable only by its owner because it may
+    contain keys. Raise `HomeError` if the file cannot be created.
     """
     stem = _NOT_IN_NAMES.sub("_", stem)
     for number in range(1, _NUMBERS_MAX):
@@ -36,5 +36,5 @@ def write_new_file(stem: str, suffix: str, content: str) -> str:
 
 
 def without_outside_fonts(svg: str) -> str:
-    """The screenshot without web fonts, so that it loads nothing over the network."""
+    """Remove web fonts from a screenshot, so that viewing it makes no network requests."""
     return _OUTSIDE_FONTS.sub("", svg)

@@ -1,6 +1,6 @@
-"""The keys, and the line that names them.
+"""Key bindings, and the footer that lists them.
 
-`GLOBAL_KEYS` work on every page, and each page has its own (`Page.KEYS`).
+`GLOBAL_KEYS` apply on every page, and each page adds its own in `Page.KEYS`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from kvctl.dashboard.widgets.glyphs import DIM, SEPARATOR
 from kvctl.dashboard.widgets.key_names import Key, bindings_of, linked
 
 GLOBAL_KEYS = (
-    # Help comes first: it explains the keys that do not fit into the line.
+    # Help comes first because it lists the keys that do not fit in the footer.
     Key("?", "help", "help"),
     Key("enter", "menu", "open"),
     Key("K", "kill", "to_node('kill')", acts=True),
@@ -38,9 +38,9 @@ GLOBAL_KEYS = (
     Key("o", "sort"),
     Key("s", "screenshot", "export_screen"),
 )
-"""What breaks something has a capital letter, so that no slip does."""
+"""The keys for all pages. Destructive keys are capitals, so that a typo cannot trigger them."""
 TWO_LINES_HEIGHT = 22
-"""From this height, a screen has two lines of keys."""
+"""The minimum screen height for a two-line footer."""
 REPLAY_KEYS = (
     Key("left/right", "seek"),
     Key("< >", "speed", "speed({})"),
@@ -54,8 +54,10 @@ _RENAMED = (
     ("a", "A", "add a node"),
     ("h", "Enter on the hints page", "pause or resume hint delivery"),
 )
-"""Keys of version 0.2 that act by another name now. Drop them, and
-`tell_of_k`, after the next version."""
+"""The version 0.2 keys that have been remapped, as (old key, new key, description).
+
+Remove these and the `tell_of_k` action after the next release.
+"""
 
 BINDINGS: list[BindingType] = [
     *(Binding(key, f"show_page('{name}')", name, show=False) for key, name in PAGES.items()),
@@ -65,18 +67,18 @@ BINDINGS: list[BindingType] = [
     Binding("c", "quorum", "change quorum settings", show=False, priority=True),
     Binding("n", "go_on", "continue the demo", show=False),
     Binding("ctrl+z", "suspend_process", "suspend", show=False),
-    # They have priority over pages and tables, and are active only in a replay.
+    # These take priority over pages and tables, and are active only in a replay.
     Binding("left,comma", "seek(-1)", "back", show=False, priority=True),
     Binding("right,full_stop", "seek(1)", "forward", show=False, priority=True),
-    *(Binding(one[0], f"renamed{one}", show=False) for one in _RENAMED),
+    *(Binding(remap[0], f"renamed{remap}", show=False) for remap in _RENAMED),
     Binding("k", "tell_of_k", show=False, priority=True),
 ]
 
 
 def keys_for(page: Page, *, can_act: bool, is_replay: bool = False) -> tuple[Key, ...]:
-    """The active keys of a page: first help and the menu, then its own, last those of all pages."""
-    own = {key.name for key in page.KEYS}
-    first = [key for key in GLOBAL_KEYS[:2] if key.name not in own]
+    """Return a page's active keys: help and menu first, then its own, then the global ones."""
+    page_keys = {key.name for key in page.KEYS}
+    first = [key for key in GLOBAL_KEYS[:2] if key.name not in page_keys]
     active: dict[str, Key] = {}
     for key in (*first, *(REPLAY_KEYS if is_replay else ()), *page.KEYS, *GLOBAL_KEYS):
         active.setdefault(key.name, key)
@@ -87,29 +89,29 @@ def keys_for(page: Page, *, can_act: bool, is_replay: bool = False) -> tuple[Key
 def keys_lines(
     pages: tuple[tuple[str, str], ...], shown: str, keys: tuple[Key, ...], size: tuple[int, int]
 ) -> list[Text]:
-    """The pages, and the keys that fit; a click on one presses it.
+    """Render the page list and as many clickable key hints as fit.
 
-    A high screen has a line for pages and one for keys, and what has no room there follows the
-    pages. `pages`: their keys and names.
+    A tall screen has one line for pages and one for keys, and keys that overflow continue after the
+    pages. `pages` holds (key, name) pairs, and `current` is the name of the current page.
     """
     width, height = size
-    is_high = height >= TWO_LINES_HEIGHT
+    is_tall = height >= TWO_LINES_HEIGHT
     line = Text()
     for key, name in pages:
-        # A narrow screen names only the page shown.
-        has_room = name == shown or width >= WIDE_WIDTH or is_high
+        # A narrow screen shows only the current page's name.
+        has_room = name == shown or width >= WIDE_WIDTH or is_tall
         page = Text(f"{key} {name}" if has_room else key, "reverse" * (name == shown))
         line.append_text(page.on(click=f"app.simulate_key('{key}')")).append(" ")
-    lines = [line, Text()] if is_high else [line]
-    to_fill, between = lines[::-1], SEPARATOR
-    for one in keys:
-        more = Text(" ") + linked(one[:2], style=DIM)
-        while to_fill and to_fill[0].cell_len + more.cell_len + 1 > width:
+    lines = [line, Text()] if is_tall else [line]
+    to_fill, separator = lines[::-1], SEPARATOR
+    for binding in keys:
+        hint = Text(" ") + linked(binding[:2], style=DIM)
+        while to_fill and to_fill[0].cell_len + hint.cell_len + 1 > width:
             del to_fill[0]
         if not to_fill:
             break
         if to_fill[0] is line:
-            line.append(between, DIM)
-            between = ""
-        to_fill[0].append_text(more)
+            line.append(separator, DIM)
+            separator = ""
+        to_fill[0].append_text(hint)
     return lines

@@ -1,7 +1,7 @@
-"""What single pages look up: in the nodes' answers, and in their files.
+"""On-demand queries of the nodes and their log files.
 
-The feed delivers what every page needs. Costly data for one page is looked up while that page is
-shown.
+The feed delivers the data that every page needs. Expensive data for a single page is fetched here,
+and only while that page is visible.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from kvctl.client import GetResult
 
 CONFLICTS_MAX = 20_000
-"""Maximum number of keys with siblings."""
+"""The maximum number of keys with siblings to list."""
 VALUE_CHARACTERS_MAX = 4096
-"""Longer values are cut."""
+"""The length at which values are truncated."""
 LOG_LINES_MAX = 2000
 """Maximum number of lines kept for each node."""
 
@@ -36,17 +36,17 @@ class LogLine(NamedTuple):
 
     node: str
     number: int
-    """Number of the line, from the first one read of its node."""
+    """The line's position in its node's log, counted from the first line that was read."""
     at: str
-    """Its timestamp; a continuation line has that of the line before it."""
+    """The timestamp. A continuation line inherits the timestamp of the previous line."""
     text: str
 
 
 class Lookups:
-    """Reads from one cluster. Every method raises `StoreError`, and may block."""
+    """Read-only queries against one cluster. Every method may block or raise `StoreError`."""
 
     def __init__(self, cluster: Cluster) -> None:
-        """Opens nothing before the first lookup."""
+        """Create the object. No connections or files are opened until the first lookup."""
         self._cluster = cluster
         self._lines_read: dict[str, int] = {}
         self._stamps: dict[str, str] = {}
@@ -56,47 +56,49 @@ class Lookups:
         return NodeFiles(self._cluster.directory, LOG_FILE)
 
     def conflicts(self) -> ConflictsSeen:
-        """Return the keys with siblings, as far as their replicas are reachable."""
+        """Scan the reachable ranges for keys with siblings."""
         gaps = ScanGaps()
         with self._cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
             found = list(client.scan("", conflicts_only=True, limit=CONFLICTS_MAX + 1, gaps=gaps))
-        keys = [conflict_of(one) for one in found[:CONFLICTS_MAX] if len(one.siblings) > 1]
+        keys = [conflict_of(item) for item in found[:CONFLICTS_MAX] if len(item.siblings) > 1]
         return ConflictsSeen(
             time.time_ns() // 1_000_000,
-            tuple(sorted(keys, key=lambda one: one.key)),
+            tuple(sorted(keys, key=lambda item: item.key)),
             len(found) > CONFLICTS_MAX,
             str(gaps) if gaps else "",
         )
 
     def merkle_level(self, place: TreePosition) -> LevelSeen:
-        """The hashes or keys of both nodes at a position in their tree."""
+        """Fetch both nodes' hashes or keys at `position` in their Merkle trees."""
         with self._cluster.asking() as nodes:
             return look_into(nodes, place)
 
     def new_log_lines(self) -> list[LogLine]:
-        """The lines since the last call, by time; the first call returns the last lines."""
+        """Return new log lines sorted by time. The first call returns the tail of each log."""
         lines: list[LogLine] = []
         self._logs.look_for_nodes()
         for name, file in self._logs.by_name.items():
-            last = deque(file.new_lines(), maxlen=LOG_LINES_MAX)
-            for at, line in stamped(last, self._stamps.get(name, "")):
-                self._stamps[name] = at
+            tail = deque(file.new_lines(), maxlen=LOG_LINES_MAX)
+            for timestamp, line in stamped(tail, self._stamps.get(name, "")):
+                self._stamps[name] = timestamp
                 self._lines_read[name] = number = self._lines_read.get(name, 0) + 1
-                lines.append(LogLine(name, number, at, line.decode("utf-8", "backslashreplace")))
+                lines.append(
+                    LogLine(name, number, timestamp, line.decode("utf-8", "backslashreplace"))
+                )
         return sorted(lines, key=lambda line: line.at)
 
 
 def conflict_of(result: GetResult) -> KeyConflict:
-    """A key with its versions, as in a view: long values are cut."""
+    """Convert a read result to a `KeyConflict`, truncating long values."""
     key = result.key.decode("utf-8", "backslashreplace")
     versions, written_ms = [], result.written_ms
     for version in result.siblings:
-        said = version.to_json()
-        value = said["value"]
-        is_cut = value is not None and len(value) > VALUE_CHARACTERS_MAX
-        shown = value[:VALUE_CHARACTERS_MAX] if is_cut else value
+        document = version.to_json()
+        value = document["value"]
+        is_truncated = value is not None and len(value) > VALUE_CHARACTERS_MAX
+        text = value[:VALUE_CHARACTERS_MAX] if is_truncated else value
         size = 0 if version.value is None else len(version.value)
         at_ms = written_ms.get(version.dot, 0)
-        versions.append(VersionSeen(version.dot, shown, said["enc"], is_cut, size, at_ms))
+        versions.append(VersionSeen(version.dot, text, document["enc"], is_truncated, size, at_ms))
     clock = result.siblings[0].version if result.siblings else []
     return KeyConflict(key, tuple(clock), tuple(versions))

@@ -1,4 +1,4 @@
-"""The input of a page: the view, and values computed from it once per paint."""
+"""The input to a page's `paint`: the view, plus derived values that are cached per paint."""
 
 from __future__ import annotations
 
@@ -16,25 +16,25 @@ from kvctl.schemas.faults import ClusterOutlook
 
 @dataclass(frozen=True)
 class Scene:
-    """Everything that a page can show. Scenes are equal if they differ only in the time."""
+    """Everything that a page can display. Equality ignores the current time."""
 
     view: ClusterView
     now_ms: int = field(compare=False)
     kind: FeedKind
     problem: str = ""
-    """Why the feed is broken, or ""."""
+    """The feed's error message, or "" if it is working."""
     frozen: bool = False
     waiting: int = 0
-    """Number of observations since the picture was frozen."""
+    """The number of observations received since the display was frozen."""
     filter: str = ""
     """The text typed after `/`."""
     recording: bool = False
     replay: str = ""
-    """The progress of a replay; "" for a live picture."""
+    """The playback position as text, or "" for a live cluster."""
     read_only: bool = False
     """Whether the dashboard cannot change the cluster."""
     in_signs: bool = False
-    """Whether the ring is drawn with signs: without colours or blocks."""
+    """Whether the ring is drawn with plain symbols instead of colored blocks."""
 
     @cached_property
     def conditions(self) -> Mapping[str, Condition]:
@@ -50,40 +50,45 @@ class Scene:
 
     @cached_property
     def outlook(self) -> ClusterOutlook | None:
-        """The outlook; None until the ring is known and all nodes were asked."""
+        """The cluster's availability, or None until the ring is known and all nodes were polled."""
         return outlook_of(self.view) if self.view.is_complete else None
 
     @cached_property
     def moves(self) -> Moves | None:
-        """None while the members do not change."""
+        """The progress of the pending topology change, or None if there is none."""
         return moves_in(self.view)
 
     @cached_property
     def places(self) -> Mapping[str, int]:
-        """Node → its index in the configuration, which gives its colour and sign."""
-        return {name: place for place, name in enumerate(self.view.nodes)}
+        """Each node's index in the configuration, which determines its color and symbol."""
+        return {name: index for index, name in enumerate(self.view.nodes)}
 
     @cached_property
     def health(self) -> tuple[Service, ...]:
-        """The health of each range; () until the ring is known. Until all nodes were asked, all
-        ranges count as healthy."""
+        """The health of each range, or an empty tuple until the ring is known.
+
+        All ranges count as healthy until every node has been polled.
+        """
         view, outlook = self.view, self.outlook
         if view.ring is None:
             return ()
         if outlook is None:
             return (Service.FULL,) * view.ring.partitions
         sides = tuple(frozenset(side.nodes) for side in outlook.sides)
-        served = served_by(view.ring, view.quorum, sides, unproven_copies(view))
-        return tuple(one.health for one in served)
+        ranges = served_by(view.ring, view.quorum, sides, unproven_copies(view))
+        return tuple(availability.health for availability in ranges)
 
     def matches(self, *texts: str) -> bool:
-        """Whether any of the texts matches the filter."""
-        wanted = self.filter.casefold()
-        return not wanted or any(wanted in text.casefold() for text in texts)
+        """Return True if the filter is empty or occurs in any of `texts`, ignoring case."""
+        needle = self.filter.casefold()
+        return not needle or any(needle in text.casefold() for text in texts)
 
     def why_empty(self, sentence: str, in_replay: str = "") -> str:
-        """What a table without rows says: `sentence`, unless the filter hides what there is, or a
-        recording has nothing of its kind."""
+        """Return the text for an empty table.
+
+        This is `in_replay` during a replay if it is given, a "no matches" message if a filter is
+        set, and otherwise `default`.
+        """
         if in_replay and self.kind is FeedKind.REPLAY:
             return in_replay
         return f"no matches for '{self.filter}'" if self.filter else sentence

@@ -1,4 +1,4 @@
-"""Screens: the one that the pages are on, and the base of the dialogs above it."""
+"""The main screen, which holds the pages, and the base class of dialogs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from textual.geometry import Size
 from textual.screen import ModalScreen, Screen
 
 WIDE_WIDTH, VAST_WIDTH = 100, 150
-"""From these widths in columns, screens have the classes `-wide` and `-vast`."""
+"""The minimum widths, in columns, for the CSS classes `-wide` and `-vast`."""
 WIDTHS = [(0, "-tiny"), (72, "-narrow"), (WIDE_WIDTH, "-wide"), (VAST_WIDTH, "-vast")]
 HEIGHTS = [(0, "-low"), (16, "-high"), (50, "-tall")]
 
@@ -20,10 +20,11 @@ Answer = TypeVar("Answer")
 
 
 class MainScreen(Screen[None]):
-    """The screen of the pages.
+    """The screen that holds the pages.
 
-    It has the classes of its size from the start. Textual adds them only after the first layout,
-    and then lays out and draws everything again. For the same reason the page chooses the focus.
+    The size classes are set up front, because Textual would add them only after the first layout
+    and then lay out and draw everything again. Auto-focus is disabled for the same reason, and the
+    page sets the focus.
     """
 
     AUTO_FOCUS = ""
@@ -34,7 +35,7 @@ class MainScreen(Screen[None]):
 
 
 class Dialog(ModalScreen[Answer]):
-    """A screen above the pages, which returns an answer."""
+    """A modal screen above the pages, which is dismissed with a result."""
 
     DEFAULT_CSS = """
     Dialog { align: center middle; }
@@ -48,21 +49,24 @@ class Dialog(ModalScreen[Answer]):
         Binding("k", "scroll(-1)", "up", show=False),
     ]
     yields_to: ClassVar[frozenset[str]] = frozenset({"command", "filter"})
-    """The application's actions that close it and open their field, because text follows these
-    keys. Without that, the text would press keys here, and then on the page."""
+    """The application actions that close this dialog and open the prompt.
+
+    Their keys are followed by typed text, which would otherwise trigger bindings in the dialog and
+    then on the page.
+    """
 
     def dismiss(self, result: Answer | None = None) -> AwaitComplete:
-        """Only the first answer counts: keys that come in a row may give a second one."""
+        """Close the dialog, ignoring any repeated dismissal caused by a burst of keys."""
         return super().dismiss(result) if self.is_active else AwaitComplete()
 
     def renew(self) -> None:
-        """The page behind it was painted."""
+        """Update the dialog after the page behind it was painted."""
 
     def action_scroll(self, by: int) -> None:
-        """Move its text as the arrow keys do."""
+        """Scroll the dialog's text, as the arrow keys do."""
         for pane in self.query(VerticalScroll):
             pane.scroll_relative(y=by, animate=False)
 
 
 def _class_of(length: int, classes: Iterable[tuple[int, str]]) -> str:
-    return max(one for one in classes if one[0] <= length)[1]
+    return max(entry for entry in classes if entry[0] <= length)[1]

@@ -1,7 +1,9 @@
 """Changes that the dashboard can make to a cluster.
 
-* `commands`: what can be done, by words: for keys, menus and typed lines alike. `member_actions`:
-  those that move partitions. `settling`: the siblings of a key.
-* `action`: what a command becomes. `acting_app`: the half of the application that carries it out.
-* `menu`: what can be done with a thing. `requests`: writes a key, and settles its versions.
+* `action`: the `Action` value, and prediction of its effect on availability.
+* `commands`: the commands behind key bindings, menu items and typed input.
+* `members`: actions that add, decommission and wipe nodes.
+* `resolve`: actions that resolve siblings, using the client requests in `key_requests`.
+* `controller`: the application layer that confirms, runs and undoes actions.
+* `menu`: context menus for nodes, requests and keys.
 """

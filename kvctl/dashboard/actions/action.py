@@ -1,7 +1,8 @@
-"""An action: a change to the cluster from the dashboard, with the equivalent command.
+"""`Action`, a change to the cluster together with its equivalent CLI command.
 
-It is a value: the words of its command, the function to call, and the nodes or links that it takes
-away. So it can be shown first, evaluated (`worsened`), run in a thread, and undone.
+An action is a plain value that holds the command's arguments, the function to call, and the nodes
+or links that it takes down. The dashboard can therefore display it, predict its effect
+(`predict_quorum_loss`), run it in a thread and undo it.
 """
 
 from __future__ import annotations
@@ -23,48 +24,48 @@ BRIEF_WIDTH = 40
 
 
 class ActionResult(NamedTuple):
-    """The result of an action."""
+    """The outcome of a completed action."""
 
     sentence: str
     undo: Action | None = None
-    """The action that undoes it."""
+    """The action that reverses this one, if there is one."""
     final: str = ""
-    """Why its change cannot be undone, "" if it can, or if it made none."""
+    """Why the change cannot be undone, or "" if it can be or if nothing changed."""
     then: Action | None = None
-    """The action to confirm next: this one only made its plan."""
+    """The action to confirm next, if this action only produced a plan."""
     processes: Mapping[str, ProcessWord] = {}
-    """Node → the state of its process now."""
+    """The new process state of each affected node."""
 
 
 class Action(NamedTuple):
-    """A change to the cluster, or a read."""
+    """A change to the cluster, or a read request."""
 
     words: tuple[str, ...]
-    """The equivalent command, without `kvctl`; () if there is none."""
+    """The equivalent `kvctl` arguments, or an empty tuple if no command is equivalent."""
     perform: Callable[[Cluster], ActionResult]
-    """Blocks; raises `StoreError`."""
+    """The function that performs the action. It blocks and may raise `StoreError`."""
     takes_nodes: frozenset[str] = frozenset()
     takes_links: frozenset[tuple[str, str]] = frozenset()
     quorum: QuorumConfig | None = None
-    """The new quorum, if it changes."""
+    """The new quorum settings, if the action changes them."""
     preview: tuple[str, ...] = ()
-    """Its effects, which a person has to confirm."""
+    """Lines that describe the effects. If there are any, the user must confirm the action."""
     typed: str = ""
-    """The text that a person has to type to confirm."""
+    """The text that the user must type to confirm, or ""."""
     only_reads: bool = False
-    """Whether a read-only dashboard may do it."""
+    """Whether the action is allowed in a read-only dashboard."""
 
 
 def brief_text(text: str) -> str:
-    """A key or a value for a sentence, shortened in its middle."""
+    """Escape a key or value for a message, and shorten it in the middle if it is too long."""
     return cut_middle(steady(text[:BRIEF_WIDTH] + text[BRIEF_WIDTH:][-BRIEF_WIDTH:]), BRIEF_WIDTH)
 
 
-# ---------------------------------------------------------------- what an action would do
+# ---------------------------------------------------------------- effect on availability
 
 
 def worsened(view: ClusterView, action: Action) -> ClusterOutlook | None:
-    """The outlook after the action, if it makes ranges lose their write quorum or all reads."""
+    """Return the availability after `action` if more ranges would lose a quorum, or else None."""
     before = outlook_of(view)
     after = outlook_of(
         view, without=action.takes_nodes, cut=action.takes_links, quorum=action.quorum
@@ -76,7 +77,7 @@ def worsened(view: ClusterView, action: Action) -> ClusterOutlook | None:
 
 
 def consequences(after: ClusterOutlook) -> list[str]:
-    """What would still work after an action, on each side."""
+    """Describe the lost quorums, and what each side could still read and write."""
     total, lines = after.partitions, []
     if after.no_write:
         lines.append(f"{after.no_write} of {total} ranges would have no write quorum.")

@@ -1,8 +1,8 @@
-"""What can be done to the cluster: commands, named and used as those of `kvctl`.
+"""The dashboard's commands, which mirror the names and syntax of the `kvctl` commands.
 
-A key, a choice of a menu and a typed line all mean one of them: words, such as `kill n2`. `meaning`
-makes an `Action` of them, for the cluster that is shown. Of commands that only show something it
-makes the name of a Textual action.
+Key bindings, menu items and typed input all produce a command such as `kill n2`. `resolve_command`
+turns it into an `Action` on the current cluster or, if the command only displays something, into a
+Textual action string.
 """
 
 from __future__ import annotations
@@ -29,30 +29,30 @@ if TYPE_CHECKING:
     from kvctl.api import Cluster
 
 Meaning = Action | str
-"""An action on the cluster, or Textual's name of one of the application."""
+"""An action on the cluster, or a Textual action string for the application."""
 STARTING = frozenset(("start", "restart"))
-"""Commands that can wait until the node serves; nobody waits for that here."""
+"""Commands that wait for a node to be ready by default. The dashboard turns the wait off."""
 
 
 class Command(NamedTuple):
-    """One command of the dashboard."""
+    """A command that the dashboard accepts."""
 
     usage: str
     summary: str
     make: Callable[..., Meaning]
-    """Gets the view and the words after the name. Raises `InvalidRequestError`."""
+    """Called with the view and the command's arguments. May raise `InvalidRequestError`."""
     arguments: Callable[[ClusterView], Iterable[str]] = lambda view: ()
-    """What its arguments can be, as far as that is known."""
+    """Called with the view to get the known completions for the arguments."""
 
 
-def meaning(view: ClusterView, name: str, *words: str) -> Meaning:
-    """What a command means. Raises `InvalidRequestError` with a sentence and a hint."""
-    make = COMMANDS[name].make
+def meaning(view: ClusterView, name: str, *args: str) -> Meaning:
+    """Build the action for a command. Raise `InvalidRequestError` if its arguments are invalid."""
+    build = COMMANDS[name].make
     try:
-        signature(make).bind(view, *words)
+        signature(build).bind(view, *args)
     except TypeError as error:
         raise _misused(name) from error
-    return make(view, *words)
+    return build(view, *args)
 
 
 def _misused(name: str) -> InvalidRequestError:
@@ -69,7 +69,10 @@ def _names(view: ClusterView) -> Iterable[str]:
 
 
 def _nodes(view: ClusterView, words: Sequence[str]) -> list[str]:
-    """The nodes that are meant, also with commas and `@b`. Raises `InvalidRequestError`."""
+    """Expand comma-separated names and data centers such as `@b` into node names.
+
+    Raise `InvalidRequestError` if a name is unknown.
+    """
     names = nodes_meant(view.centers, split_list(words))
     check_names(tuple(view.nodes), names)
     return names
@@ -83,35 +86,34 @@ _ON_NODES = {
     "resume": ("resume paused nodes (SIGCONT)", "resumed", "pause", ProcessWord.RUNNING),
     "restart": ("restart nodes", "restarted", "", ProcessWord.RUNNING),
 }
-"""Command → its summary, what was done then, the command that undoes it, and the state of the
-process after it."""
+"""Each command's summary, past tense, inverse command and resulting process state."""
 
 
 def _on_nodes(name: str, view: ClusterView, node: str, *more: str) -> Action:
     nodes = list(view.nodes) if node == "--all" and not more else _nodes(view, (node, *more))
-    _, done, back, process = _ON_NODES[name]
+    _, past_tense, inverse, process = _ON_NODES[name]
 
     def perform(cluster: Cluster) -> ActionResult:
         changed = getattr(cluster, name)(*nodes, **({"wait": False} if name in STARTING else {}))
         if not changed:
             return ActionResult(f"no nodes to {name}")
         return ActionResult(
-            f"{done} {listed_names(changed)}",
-            _on_nodes(back, view, *changed) if back else None,
-            final="" if back else "restarts are not reversible",
+            f"{past_tense} {listed_names(changed)}",
+            _on_nodes(inverse, view, *changed) if inverse else None,
+            final="" if inverse else "restarts are not reversible",
             processes=dict.fromkeys(changed, process),
         )
 
-    taken = frozenset(() if name in ("start", "resume") else nodes)  # a restart, for a moment
-    return Action(command_words(name, nodes), perform, taken)
+    downed = frozenset(() if name in ("start", "resume") else nodes)  # includes restarts
+    return Action(command_words(name, nodes), perform, downed)
 
 
-def _node(view: ClusterView, verb: str, *words: str) -> Action:
-    match (verb, *(word for word in words if word != "--plan")):  # it is shown first anyway
+def _node(view: ClusterView, verb: str, *args: str) -> Action:
+    match (verb, *(word for word in args if word != "--plan")):  # the plan is always shown
         case ("add",):
             return change_members()
-        case ("add", "--dc", center):
-            return change_members(dc=center)
+        case ("add", "--dc", dc):
+            return change_members(dc=dc)
         case ("rm", name) if len(named := _nodes(view, [name])) == 1:
             return change_members(*named)
     raise _misused("node")
@@ -125,76 +127,79 @@ def _wipe(view: ClusterView, node: str) -> Action:
 # ---------------------------------------------------------------- links
 
 
-def _cut(command: str, view: ClusterView, *words: str, **options: bool) -> Action:
-    """What `partition`, `isolate` or `link` does with these words."""
-    links = LinksMeant.said(command, words).among(tuple(view.nodes), view.centers)
+def _cut(command: str, view: ClusterView, *args: str, **options: bool) -> Action:
+    """Build the action for `partition`, `isolate` or `link`."""
+    links = LinksMeant.said(command, args).among(tuple(view.nodes), view.centers)
 
     def perform(cluster: Cluster) -> ActionResult:
-        fault_id = getattr(cluster, command)(*words, **options)
+        fault_id = getattr(cluster, command)(*args, **options)
         return ActionResult(f"partitioned the network (fault {fault_id})", _heal(view, fault_id))
 
-    shown = command_words(command, words, [f"--{name}" for name in options])
-    return Action(shown, perform, takes_links=frozenset(links))
+    equivalent = command_words(command, args, [f"--{name}" for name in options])
+    return Action(equivalent, perform, takes_links=frozenset(links))
 
 
 def _isolate(view: ClusterView, node: str, *more: str) -> Action:
     return _cut("isolate", view, *split_list((node, *more)))
 
 
-def _link(view: ClusterView, *words: str) -> Action:
-    links = [word for word in words if word != "--drop"]
-    if not links or "--drop" not in words:
+def _link(view: ClusterView, *args: str) -> Action:
+    links = [word for word in args if word != "--drop"]
+    if not links or "--drop" not in args:
         raise _misused("link")
     return _cut("link", view, *links, drop=True)
 
 
 def _heal(_: ClusterView, fault_id: str = "") -> Action:
     def perform(cluster: Cluster) -> ActionResult:
-        lifted = len(cluster.heal(fault_id))
-        if not lifted:
+        healed = len(cluster.heal(fault_id))
+        if not healed:
             return ActionResult("no active faults to heal")
-        words = f"healed {counted(lifted, 'fault')}"
-        return ActionResult(words, final="press X to create a new partition instead")
+        message = f"healed {counted(healed, 'fault')}"
+        return ActionResult(message, final="press X to create a new partition instead")
 
     return Action(command_words("heal", [fault_id] if fault_id else []), perform)
 
 
-# ---------------------------------------------------------------- the quorum and keys
+# ---------------------------------------------------------------- quorum settings and keys
 
 
 def _config(view: ClusterView, verb: str, setting: str, *more: str) -> Action:
-    """Change R, W or mode; undone by setting the old values. N is refused, with the reason."""
-    wanted: dict[str, Any] = {}
+    """Build an action that changes R, W or the mode, and whose undo restores the old values.
+
+    An attempt to change N is rejected with an explanation.
+    """
+    changes: dict[str, Any] = {}
     for word in (setting, *more):
         name, _, value = word.partition("=")
         if name not in ("n", "r", "w", "mode") or value.isdecimal() == (name == "mode"):
             raise _misused("config")
-        wanted[name] = int(value) if value.isdecimal() else value
+        changes[name] = int(value) if value.isdecimal() else value
     if verb != "set":
         raise _misused("config")
     before = view.quorum
 
     def perform(cluster: Cluster) -> ActionResult:
-        cluster.set_quorum(**wanted)
-        back = (f"r={before.r}", f"w={before.w}", f"mode={before.mode}")
-        return ActionResult(f"set {', '.join((setting, *more))}", _config(view, "set", *back))
+        cluster.set_quorum(**changes)
+        previous = (f"r={before.r}", f"w={before.w}", f"mode={before.mode}")
+        return ActionResult(f"set {', '.join((setting, *more))}", _config(view, "set", *previous))
 
     words = command_words("config set", (setting, *more))
-    return Action(words, perform, quorum=changed_live(view.cluster, before, wanted))
+    return Action(words, perform, quorum=changed_live(view.cluster, before, changes))
 
 
 def _write(key: str, value: str | None) -> Action:
-    """Write a key; None deletes it."""
+    """Build an action that writes `value` to `key`, or deletes the key if `value` is None."""
 
     def perform(cluster: Cluster) -> ActionResult:
         with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
             result = write(client, key, None if value is None else value.encode("utf-8"))
-        told = f"{words[0]} {brief_text(key)}: acknowledged by {', '.join(result.acked)}"
-        stand_ins = [
+        message = f"{words[0]} {brief_text(key)}: acknowledged by {', '.join(result.acked)}"
+        hints = [
             f"{holder} stored a hint for {primary}" for holder, primary in result.hinted.items()
         ]
-        told += f"; {', '.join(stand_ins)}" if stand_ins else ""
-        return ActionResult(told, final="the previous value is not retained")
+        message += f"; {', '.join(hints)}" if hints else ""
+        return ActionResult(message, final="the previous value is not retained")
 
     words = command_words("del", [key]) if value is None else command_words("put", [key, value])
     return Action(words, perform)
@@ -215,13 +220,13 @@ def _get(_: ClusterView, key: str) -> Action:
             result = client.get(key)
         values = [version.value for version in result.siblings]
         if len(values) > 1:
-            shown = f"{len(values)} siblings"
+            text = f"{len(values)} siblings"
         elif not result.found or values[0] is None:
-            shown = "not found"
+            text = "not found"
         else:
-            shown = values[0].decode("utf-8", "backslashreplace")
-        size = f" ({len(shown)} characters)" if len(shown) > BRIEF_WIDTH else ""
-        return ActionResult(f"{brief_text(key)}: {brief_text(shown)}{size}")
+            text = values[0].decode("utf-8", "backslashreplace")
+        size = f" ({len(text)} characters)" if len(text) > BRIEF_WIDTH else ""
+        return ActionResult(f"{brief_text(key)}: {brief_text(text)}{size}")
 
     return Action(command_words("get", [key]), perform, only_reads=True)
 
@@ -230,38 +235,42 @@ def _get(_: ClusterView, key: str) -> Action:
 
 
 def _hints(view: ClusterView, what: str) -> Action:
-    """Deliver no hints, or deliver them again; each undoes the other."""
+    """Build an action that pauses (`hold`) or resumes (`release`) hint delivery."""
     if what not in ("hold", "release"):
         raise _misused("hints")
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.replicas.hold_hints(what == "hold")
-        done, back = ("paused", "release") if what == "hold" else ("resumed", "hold")
-        return ActionResult(f"{done} hint delivery", _hints(view, back))
+        past_tense, inverse = ("paused", "release") if what == "hold" else ("resumed", "hold")
+        return ActionResult(f"{past_tense} hint delivery", _hints(view, inverse))
 
     return Action(command_words("hints", [what]), perform)
 
 
 def _handoff(view: ClusterView, *nodes: str) -> Action:
-    """Deliver hints now; those for nodes that are away will wait."""
+    """Build an action that delivers hints now. Hints for unreachable nodes stay queued."""
     holders = _nodes(view, nodes)
     targets = {
         target
         for (holder, target), queue in view.hints.items()
         if queue.now.count and (holder in holders or not holders)
     }
-    away = [name for name, node in view.nodes.items() if name in targets and not node.answers]
+    unreachable = [
+        name for name, node in view.nodes.items() if name in targets and not node.answers
+    ]
 
     def perform(cluster: Cluster) -> ActionResult:
         count = cluster.replicas.push_hints(*holders).total
-        waits = f"; cannot deliver to {listed_names(away)} (unreachable)" if away else ""
-        return ActionResult(f"started handoff ({counted(count, 'hint')} pending){waits}")
+        note = (
+            f"; cannot deliver to {listed_names(unreachable)} (unreachable)" if unreachable else ""
+        )
+        return ActionResult(f"started handoff ({counted(count, 'hint')} pending){note}")
 
     return Action(command_words("handoff", holders), perform)
 
 
 def _merkle(view: ClusterView, *nodes: str) -> Action:
-    """Start a comparison, which changes nothing."""
+    """Build an action that compares two nodes' Merkle trees without repairing them."""
     pair = _nodes(view, nodes)
     if len(pair) != 2:
         raise _misused("merkle")
@@ -274,21 +283,21 @@ def _merkle(view: ClusterView, *nodes: str) -> Action:
 
 
 def _repair(view: ClusterView, *nodes: str) -> Action:
-    """Start a repair of these nodes with all others; none: of all."""
-    chosen = _nodes(view, nodes)
+    """Build an action that repairs `nodes` against their peers, or all nodes if none are given."""
+    names = _nodes(view, nodes)
 
     def perform(cluster: Cluster) -> ActionResult:
-        cluster.replicas.begin_repair(*chosen)
-        return ActionResult(f"started anti-entropy repair of {', '.join(chosen) or 'all nodes'}")
+        cluster.replicas.begin_repair(*names)
+        return ActionResult(f"started anti-entropy repair of {', '.join(names) or 'all nodes'}")
 
-    return Action(command_words("repair", chosen), perform)
+    return Action(command_words("repair", names), perform)
 
 
-# ---------------------------------------------------------------- all of them
+# ---------------------------------------------------------------- command table
 
 
 def _on_page(name: str, page: str) -> Command:
-    """A command of `kvctl` that only shows something, which a page does here."""
+    """Return a command that opens `page` in place of a `kvctl` command that only prints."""
     return Command(name, f"open the {page} page", lambda view, *_: f"app.show_page('{page}')")
 
 
@@ -353,4 +362,4 @@ COMMANDS: dict[str, Command] = {
     "quit": Command("quit", "quit; the cluster keeps running", lambda _: "app.quit"),
 }
 USAGES = tuple((command.usage, command.summary) for command in COMMANDS.values())
-"""How each of them is typed, and what it does."""
+"""The usage line and summary of each command."""

@@ -1,9 +1,9 @@
-"""The acting half of the application: changes to the cluster, and undoing them.
+"""The application layer that confirms, runs and undoes changes to the cluster.
 
-A key or a command becomes an `Action`, which runs in a thread: the screen never waits for it, and
-"kill, then undo" happens in that order. An action needs confirmation if it would leave ranges
-without a write quorum or without reads, or would write a value that nobody typed. All others run at
-once and say how to undo them.
+A key press or command becomes an `Action`. Actions run one at a time in a worker thread, so the UI
+never blocks and "kill, then undo" happens in that order. An action needs confirmation if it would
+cost ranges their read or write quorum, or would write a value that the user did not type. Other
+actions run immediately and report how to undo them.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from kvctl.api import Cluster
 
 ASK_AGAIN_S = 0.1
-"""Time between attempts to ask somebody who is typing."""
+"""How long to postpone a confirmation dialog while the user is typing."""
 UNDO_MAX = 50
 FIRST_STEPS = "press K to kill a node, X to partition the network, U to undo, ? for help"
 _INSTEAD: dict[tuple[str, ProcessWord | None], str] = {
@@ -40,11 +40,11 @@ _INSTEAD: dict[tuple[str, ProcessWord | None], str] = {
     ("restart", ProcessWord.DEAD): "start",
     ("restart", ProcessWord.STOPPED): "start",
 }
-"""What a key does to a node whose process is in this state."""
+"""The command to run instead when a key is pressed on a node in the given process state."""
 
 
 class ActingApp(WatchingApp):
-    """Changes the cluster that it shows."""
+    """A dashboard that can change the cluster."""
 
     def __init__(
         self,
@@ -53,29 +53,32 @@ class ActingApp(WatchingApp):
         open_cluster: Callable[[], Cluster] | None = None,
         read_only: bool = False,
         used_mark: Path | None = None,
-        **watching: Any,
+        **options: Any,
     ) -> None:
-        """`read_only`: only actions that read are allowed; without `open_cluster` none is.
-        `used_mark`: a file that exists after the first action; without it the dashboard shows a
-        hint. The rest is `WatchingApp`'s."""
-        super().__init__(feed, **watching)
+        """Create the application. Remaining arguments are passed to `ReadOnlyApp`.
+
+        With `read_only`, only read requests are allowed, and without `open_cluster`, no actions
+        are. `usage_marker` is a file that is created after the first change. A tip for new users is
+        shown at startup until that file exists.
+        """
+        super().__init__(feed, **options)
         self._open_cluster = open_cluster
         self._cluster: Cluster | None = None
         self._read_only = read_only or open_cluster is None
         self._used_mark = used_mark
         self._changes: list[tuple[Action, ActionResult]] = []
-        """What was done and not undone, the newest last."""
+        """The changes that have not been undone, newest last."""
         self._under_way = 0
         """Number of unfinished actions."""
         self._in_turn = asyncio.Lock()
 
     def on_mount(self) -> None:
-        """Help somebody who is new; Textual also calls the base class."""
+        """Show a tip to new users. Textual also calls the base class's handler."""
         if self._used_mark is not None and not self.is_read_only and not self._used_mark.exists():
             self.notify_line(FIRST_STEPS, OK, stays=True)
 
     def on_another_cluster(self) -> None:
-        """Forget the changes to the old cluster, which cannot be undone in the new one."""
+        """Clear the undo stack, because the old cluster's changes do not apply to the new one."""
         super().on_another_cluster()
         self._changes.clear()
 
@@ -85,7 +88,7 @@ class ActingApp(WatchingApp):
         return self._read_only
 
     def action_partition(self) -> None:
-        """Plan a partition. A read-only dashboard still shows its effects."""
+        """Open the partition planner. A read-only dashboard can still preview the effects."""
         if not self.view.nodes:
             self.notify_line("no nodes discovered yet", DIM)
             return
@@ -100,7 +103,7 @@ class ActingApp(WatchingApp):
         self.push_screen(dialog, on_command)
 
     def action_add_node(self) -> None:
-        """Plan one more server, in the data center of the selected node."""
+        """Plan the addition of a node in the selected node's data center."""
         node = self.view.nodes.get(self.page.selected_node)
         dc = node.declared.dc if node else ""
         self.act("node", "add", *(["--dc", dc] if dc else []))
@@ -109,7 +112,10 @@ class ActingApp(WatchingApp):
         self.act(command)
 
     def action_to_node(self, command: str) -> None:
-        """Act on the selected node, unless the cursor came to it by itself: then name it first."""
+        """Run `command` on the selected node.
+
+        If the selection moved without user input, name the node and require a second key press.
+        """
         name, table = self.page.selected_node, self.page.choosing_table
         node = self.view.nodes.get(name)
         if node is None:
@@ -129,25 +135,27 @@ class ActingApp(WatchingApp):
         self.act(*_INSTEAD.get((command, node.process), command).split(), name)
 
     def action_undo(self) -> None:
-        """Undo the last change, or say that it cannot be undone."""
+        """Undo the last change, or explain why it cannot be undone."""
         if self.is_read_only:
             self._say_read_only()
         elif not self._is_under_way():
             if not self._changes:
                 self.notify_line("nothing to undo", DIM)
                 return
-            action, done = self._changes[-1]
-            if done.undo is not None:
-                self.do(done.undo, undoes=True)
+            action, result = self._changes[-1]
+            if result.undo is not None:
+                self.do(result.undo, undoes=True)
                 return
             self._changes.pop()
             hint = "press U again to undo the change before it" if self._changes else ""
-            sentence = f"cannot undo the last change: {done.final}"
-            self.notify_line(sentence, DIM, hint, action.words)
+            message = f"cannot undo the last change: {result.final}"
+            self.notify_line(message, DIM, hint, action.words)
 
     def _is_under_way(self) -> bool:
-        """Whether an action is not finished, which is then said. What a key does that turns
-        something round is known only after it."""
+        """Return True and notify the user if an action is still in flight.
+
+        The meaning of a toggle or undo key depends on the result of that action.
+        """
         if self._under_way:
             self.notify_line("the previous action is still in progress", DIM)
         return self._under_way > 0
@@ -161,28 +169,31 @@ class ActingApp(WatchingApp):
             self.notify_line("this dashboard is read-only", DIM, hint, words)
 
     def act(self, *words: str) -> None:
-        """Do what a command means."""
-        meant = self.understood(meaning, self.view, *words)
-        if isinstance(meant, Action):
-            self.do(meant)
+        """Resolve a command such as `kill n2` and submit its action."""
+        resolved = self.understood(meaning, self.view, *words)
+        if isinstance(resolved, Action):
+            self.do(resolved)
 
-    def understood(self, read: Callable[..., Meaning], *given: Any) -> Meaning | None:
-        """What `read` makes of what it is given; None if it refuses, which is then said."""
+    def understood(self, read: Callable[..., Meaning], *args: Any) -> Meaning | None:
+        """Return `resolve(*args)`, or show the error and return None if it raises `StoreError`."""
         try:
-            return read(*given)
+            return read(*args)
         except StoreError as error:
             self.notify_line(error.message, BAD, error.hint)
             return None
 
     def do(self, action: Action, *, undoes: bool = False) -> None:
-        """Run an action, or first ask for confirmation. `undoes`: it undoes the last change."""
+        """Run an action, asking for confirmation first if needed.
+
+        Set `undoes` if the action reverses the last change.
+        """
         if self._open_cluster is None or (self.is_read_only and not action.only_reads):
             self._say_read_only(action)
             return
         after = worsened(self.view, action)
 
-        def on_answer(answer: bool | None) -> None:
-            if not answer:
+        def on_confirmation(confirmed: bool | None) -> None:
+            if not confirmed:
                 self.notify_line("canceled", DIM, command=action.words)
                 return
             if undoes:
@@ -192,7 +203,7 @@ class ActingApp(WatchingApp):
             self.run_worker(self._carry_out(action, is_undo=undoes))
 
         if after is None and not action.preview:
-            on_answer(True)
+            on_confirmation(True)
             return
         lines = [*action.preview, *([] if after is None else consequences(after))]
         dialog = ConfirmDialog(
@@ -202,20 +213,20 @@ class ActingApp(WatchingApp):
             typed=action.typed,
             cluster=self.cluster_option,
         )
-        self._ask(dialog, on_answer)
+        self._ask(dialog, on_confirmation)
 
     def _ask(self, dialog: ConfirmDialog, on_answer: Callable[[bool | None], None]) -> None:
-        """Ask, but not while a text is typed, whose next letter would answer."""
+        """Show `dialog` once the user stops typing, so that a stray letter cannot confirm it."""
         if self.is_typing:
             self.set_timer(ASK_AGAIN_S, partial(self._ask, dialog, on_answer))
         else:
             self.push_screen(dialog, on_answer)
 
     async def _carry_out(self, action: Action, *, is_undo: bool) -> None:
-        """Perform an action after those before it, and say what came of it."""
+        """Run an action after all earlier ones have finished, and report its result."""
         try:
             async with self._in_turn:
-                done = await self._performed(action)
+                result = await self._performed(action)
         except StoreError as error:
             for page in self.query(Page):
                 page.on_refused(action)
@@ -223,24 +234,24 @@ class ActingApp(WatchingApp):
             return
         finally:
             self._under_way -= 1
-        if (done.undo is not None or done.final) and not is_undo:
-            self._changes = [*self._changes[-(UNDO_MAX - 1) :], (action, done)]
+        if (result.undo is not None or result.final) and not is_undo:
+            self._changes = [*self._changes[-(UNDO_MAX - 1) :], (action, result)]
         if self._used_mark is not None and not action.only_reads:
-            with suppress(OSError):  # then the hint appears once more
+            with suppress(OSError):  # at worst, the tip is shown again
                 self._used_mark.touch()
-        for node, process in done.processes.items():
-            # Else the next key would go by what the node was before.
+        for node, process in result.processes.items():
+            # Update the view now, or the next key press would act on the node's old state.
             self.observe(NodeSilent(self.now_ms, node, process))
-        if done.then is not None:
-            self.notify_line(done.sentence, DIM, command=action.words)
-            self.do(done.then)
+        if result.then is not None:
+            self.notify_line(result.sentence, DIM, command=action.words)
+            self.do(result.then)
         else:
-            hint = "press U to undo" if done.undo is not None and not is_undo else ""
-            self.notify_line(done.sentence, OK, hint, action.words)
+            hint = "press U to undo" if result.undo is not None and not is_undo else ""
+            self.notify_line(result.sentence, OK, hint, action.words)
             self.paint()
 
     async def _performed(self, action: Action) -> ActionResult:
-        """The result of an action. It runs in a daemon thread: who leaves need not wait for it."""
+        """Perform an action in a daemon thread, so that quitting does not have to wait for it."""
         result = Future[ActionResult]()
 
         def perform() -> None:
@@ -249,7 +260,7 @@ class ActingApp(WatchingApp):
                 assert self._open_cluster is not None
                 self._cluster = self._cluster or self._open_cluster()
                 result.set_result(action.perform(self._cluster))
-            except Exception as error:  # noqa: BLE001 - the top of a thread: raised in the other
+            except Exception as error:  # noqa: BLE001 - re-raised in the awaiting task
                 result.set_exception(error)
 
         Thread(target=perform, name="action", daemon=True).start()

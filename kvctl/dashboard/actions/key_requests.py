@@ -1,7 +1,7 @@
-"""Requests of the dashboard about one key.
+"""Client requests that write a key or resolve its siblings.
 
-To settle a key is to replace its versions by one. It overwrites only what a person saw: the key is
-read again first, and written with the context of that read.
+Resolving a key replaces its siblings with a single value. To overwrite only the versions that the
+user saw, the key is read again, checked, and written with the causal context of that read.
 """
 
 from __future__ import annotations
@@ -19,50 +19,50 @@ REQUEST_TIMEOUT_S = 3.0
 
 Dot = tuple[str, int]
 Choice = Callable[[Mapping[Dot, bytes | None]], bytes | None]
-"""Merges the values of all versions, by dot, into one value. None is a delete."""
+"""A function that merges sibling values, keyed by dot, into one. None means a delete."""
 
 
 class Settled(NamedTuple):
-    """A key whose versions were replaced by one."""
+    """The write that resolved a key, and the values that it replaced."""
 
     result: PutResult
     replaced: tuple[bytes | None, ...]
-    """The values before; None: a tombstone."""
+    """The values of the former siblings, with None for a tombstone."""
 
 
 class ChangedMeanwhileError(KvctlError):
-    """The versions of a key are no longer those that a person saw."""
+    """The key was modified after the user saw its siblings."""
 
     kind = "changed"
 
 
-def write(client: Client, key: str, value: bytes | None, **how: Any) -> PutResult:
-    """Put a value; None deletes the key."""
-    return client.delete(key, **how) if value is None else client.put(key, value, **how)
+def write(client: Client, key: str, value: bytes | None, **options: Any) -> PutResult:
+    """Write `value` to `key`, or delete the key if `value` is None."""
+    return client.delete(key, **options) if value is None else client.put(key, value, **options)
 
 
 def settle_versions(cluster: Cluster, key: str, shown: Sequence[Dot], choose: Choice) -> Settled:
-    """Read the key again and replace its versions with the result of `choose`.
+    """Read the key again and replace its siblings with the result of `merge`.
 
-    Raises `ChangedMeanwhileError` and writes nothing if the versions differ from `shown`.
+    Raise `ChangedMeanwhileError` without writing if the siblings' dots differ from `expected`.
     """
     with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
-        found = client.get(key)
-        if sorted(version.dot for version in found.siblings) != sorted(shown):
+        current = client.get(key)
+        if sorted(version.dot for version in current.siblings) != sorted(shown):
             raise ChangedMeanwhileError(
                 f"key {key!r} has changed since it was displayed; nothing was written",
                 hint="review the current siblings and try again",
             )
-        values = {version.dot: version.value for version in found.siblings}
-        result = write(client, key, choose(values), context=found.context)
+        values = {version.dot: version.value for version in current.siblings}
+        result = write(client, key, choose(values), context=current.context)
     return Settled(result, tuple(values.values()))
 
 
 def unsettle_versions(cluster: Cluster, key: str, settled: Settled) -> None:
-    """Write the replaced values again, as versions that do not know of each other.
+    """Undo a resolution by writing the replaced values back as concurrent versions.
 
-    The last write replaces what was settled, so no value is ever missing. Raises
-    `ChangedMeanwhileError` and writes nothing if the key was written since.
+    Only the last write replaces the resolved value, so the key always has a value. Raise
+    `ChangedMeanwhileError` without writing if the key has been modified since it was resolved.
     """
     *others, last = settled.replaced
     with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:

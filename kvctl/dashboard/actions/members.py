@@ -1,7 +1,8 @@
-"""Actions that change members: a server joins, a node leaves, or its disk is wiped.
+"""Actions that add a node, decommission a node, or wipe a node's disk.
 
-The first two move partitions, so they have two steps: the nodes make a plan, and it is carried out
-if a person confirms it. To remove or wipe a node, a person has to type its name.
+Adding and decommissioning move data, so they take two steps: the cluster computes a plan, and the
+plan is committed once the user confirms it. To decommission or wipe a node, the user must type its
+name.
 """
 
 from __future__ import annotations
@@ -21,8 +22,10 @@ if TYPE_CHECKING:
 
 
 def change_members(leaving: str = "", *, dc: str = "") -> Action:
-    """Plan the cluster without a node, or with one more, and ask. `dc`: the data center of the new
-    one, if there are several."""
+    """Build an action that plans to decommission `leaving`, or to add a node if it is "".
+
+    `dc` is the data center of the new node, if the cluster has several.
+    """
     command, names = ("node rm", [leaving]) if leaving else ("node add", [])
     options = ["--dc", dc] if dc else []
 
@@ -33,27 +36,27 @@ def change_members(leaving: str = "", *, dc: str = "") -> Action:
     def plan(cluster: Cluster) -> ActionResult:
         plan = cluster.members.plan(change(cluster))
 
-        def carry_out(cluster: Cluster) -> ActionResult:
-            wanted = change(cluster)
-            cluster.members.begin(wanted, version=plan.version)
-            cluster.members.leave_going(wanted)
-            what = f"decommissioning {leaving}" if leaving else "adding a node"
-            back = (
+        def commit(cluster: Cluster) -> ActionResult:
+            request = change(cluster)
+            cluster.members.begin(request, version=plan.version)
+            cluster.members.leave_going(request)
+            summary = f"decommissioning {leaving}" if leaving else "adding a node"
+            alternative = (
                 "press A to add a node instead"
                 if leaving
                 else "press D to decommission the node instead"
             )
-            return ActionResult(f"{what}; streaming data in the background", final=back)
+            return ActionResult(f"{summary}; streaming data in the background", final=alternative)
 
         words = command_words(command, names, [*options, "--commit", plan.version])
-        then = Action(words, carry_out, preview=_plan_lines(plan), typed=leaving)
-        return ActionResult("rebalance plan is ready", then=then)
+        follow_up = Action(words, commit, preview=_plan_lines(plan), typed=leaving)
+        return ActionResult("rebalance plan is ready", then=follow_up)
 
     return Action(command_words(command, names, [*options, "--plan"]), plan)
 
 
 def wipe(node: str) -> Action:
-    """Delete all data of a node, after its name was typed. The other replicas restore it."""
+    """Build an action that deletes a node's data, which is then rebuilt from other replicas."""
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.wipe(node, wait=False)
@@ -69,12 +72,12 @@ def wipe(node: str) -> Action:
 
 
 def _plan_lines(plan: PlanAnswer) -> tuple[str, ...]:
-    """Who would own how much, and what has to move. Nodes with equal shares stand together."""
-    alike: dict[str, list[str]] = {}
+    """Describe the data to move and the ownership changes, grouping nodes with equal shares."""
+    by_share: dict[str, list[str]] = {}
     for name, share in plan.shares.items():
-        alike.setdefault(f"{share.before:6.1%} -> {share.after:6.1%}", []).append(name)
-    named = {text: listed_names(names) for text, names in alike.items()}
-    width = max(map(len, named.values()), default=0)
-    shares = [f"{names:<{width}} {text}" for text, names in named.items()]
+        by_share.setdefault(f"{share.before:6.1%} -> {share.after:6.1%}", []).append(name)
+    labels = {text: listed_names(names) for text, names in by_share.items()}
+    width = max(map(len, labels.values()), default=0)
+    shares = [f"{names:<{width}} {text}" for text, names in labels.items()]
     moves = f"{counted(plan.moves, 'range replica')} will move (about {counted(plan.keys, 'key')})."
     return (moves, "Ring ownership before and after:", *shares)

@@ -1,6 +1,6 @@
-"""Menus: what can be done with the thing under the cursor. Enter opens one.
+"""Context menus for the item under the cursor, opened with Enter.
 
-A menu also shows in full what its row may have cut. So it may have no choices at all.
+A menu also shows the full text of a truncated row, so it may have no items at all.
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ from kvctl.text.node_names import listed_names
 
 
 class Choice(NamedTuple):
-    """Something that can be done."""
+    """A selectable entry in a menu."""
 
     key: str
-    """Picks it. Capital letters are the same on the page itself."""
+    """The shortcut key. Capital letters match the key bindings on the page itself."""
     what: str
     does: str | tuple[str, ...]
-    """Textual's name of an action of the page or the application, or the words of a command."""
+    """A Textual action string for the page or application, or a command as a tuple."""
 
     @property
     def acts(self) -> bool:
-        """Whether it changes the cluster."""
+        """Whether the item changes the cluster."""
         return not isinstance(self.does, str) and self.does[0] != "get"
 
 
 class Menu(NamedTuple):
-    """A thing and its choices."""
+    """A context menu with a title, descriptive lines and selectable items."""
 
     title: str
     lines: Sequence[str | Text] = ()
@@ -42,7 +42,7 @@ class Menu(NamedTuple):
 
 
 def node_menu(scene: Scene, name: str) -> Menu | None:
-    """What can be done with a node; None if there is no such node."""
+    """Return the menu for a node, or None if the node does not exist."""
     if name not in scene.view.nodes:
         return None
     condition = scene.conditions[name]
@@ -51,7 +51,7 @@ def node_menu(scene: Scene, name: str) -> Menu | None:
 
 
 def node_choices(scene: Scene, name: str) -> list[Choice]:
-    """First what only looks, last what cannot be undone."""
+    """Return a node's menu items, with read-only ones first and irreversible ones last."""
     node = scene.view.nodes[name]
     choices = [
         Choice("d", f"show details of {name}", f"app.show_node('nodes', {name!r})"),
@@ -80,26 +80,26 @@ def node_choices(scene: Scene, name: str) -> list[Choice]:
 
 
 def operation_menu(operation: OperationSeen, scene: Scene) -> Menu:
-    """A request in full, and its key."""
+    """Return a menu with a request's details and the actions for its key."""
     ago = format_duration(max(1000, scene.now_ms - operation.at_ms) / 1000)
-    told = [
+    lines = [
         f"{operation.coordinator} coordinated this request {ago} ago.",
         f"Outcome: {operation.outcome}.",
         f"Latency: {format_duration(operation.took_ms / 1000)}.",
         f"Counted toward the quorum: {listed_names(operation.answered) or 'none'}.",
     ]
     if others := set(operation.asked).difference(operation.answered):
-        told.append(f"Contacted, but not counted toward the quorum: {listed_names(others)}.")
-    told += [
-        f"{node} was the fallback node for {owner}." for node, owner in operation.hinted.items()
+        lines.append(f"Contacted, but not counted toward the quorum: {listed_names(others)}.")
+    lines += [
+        f"{node} was the fallback node for {primary}." for node, primary in operation.hinted.items()
     ]
     if operation.missing:
-        told.append(f"Unreachable, with no fallback node: {listed_names(operation.missing)}.")
-    return Menu(f"{operation.op} {operation.key}", told, key_choices(operation.key))
+        lines.append(f"Unreachable, with no fallback node: {listed_names(operation.missing)}.")
+    return Menu(f"{operation.op} {operation.key}", lines, key_choices(operation.key))
 
 
 def key_choices(key: str) -> list[Choice]:
-    """What can be asked about a key."""
+    """Return the menu items that locate and read a key."""
     return [
         Choice("w", "locate the key on the ring", f"app.walk_key({key!r})"),
         Choice("r", "read the key", ("get", key)),

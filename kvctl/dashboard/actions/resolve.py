@@ -1,8 +1,9 @@
-"""Settling the siblings of a key.
+"""Actions that resolve the siblings of a key.
 
-A value that nobody typed is shown before it is written. Only versions that were shown are
-overwritten: the key is read again first, and written with the context of that read. Undoing it
-writes the old values again, as siblings; who has read the key meanwhile has seen one value.
+A value that the user did not type is previewed before it is written. Only the siblings that were
+displayed are overwritten: the key is read again and written with the causal context of that read.
+Undo writes the old values back as siblings, but clients may have read the resolved value in the
+meantime.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ MERGED = "Merged value:"
 
 
 def take(conflict: KeyConflict, dot: Dot) -> Action:
-    """Keep one version. A tombstone deletes the key."""
+    """Build an action that keeps one sibling. Keeping a tombstone deletes the key."""
     words = _resolve(conflict, "--pick", f"{dot[0]}:{dot[1]}")
     preview = [_verdict(version, kept=version.dot == dot) for version in conflict.versions]
     return _settled(conflict, words, lambda values: values[dot], preview)
@@ -45,10 +46,10 @@ def _verdict(version: VersionSeen, *, kept: bool) -> str:
 
 
 def merge(conflict: KeyConflict) -> Action:
-    """Merge the lines of all versions; tombstones have none.
+    """Build an action that merges the lines of all siblings, ignoring tombstones.
 
-    If only a part of a value is known, there is no equivalent command: it would have to contain the
-    result.
+    If a value is truncated or binary, the action has no equivalent command, because the command
+    would have to contain the merged value.
     """
 
     def choose(values: Mapping[Dot, bytes | None]) -> bytes:
@@ -67,26 +68,26 @@ def merge(conflict: KeyConflict) -> Action:
 
 
 def joined_text(conflict: KeyConflict) -> str:
-    """The merged lines of the versions shown, in the order in which they will be written."""
-    shown = sorted(conflict.versions, key=lambda version: version.dot)
-    values = [version.value.encode("utf-8") for version in shown if version.value is not None]
+    """Return the merged lines of the displayed siblings, in the order they will be written."""
+    versions = sorted(conflict.versions, key=lambda version: version.dot)
+    values = [version.value.encode("utf-8") for version in versions if version.value is not None]
     return joined_lines(values).decode("utf-8")
 
 
 def settle(conflict: KeyConflict, value: str) -> Action:
-    """Replace all versions by this text."""
+    """Build an action that replaces all siblings with `value`."""
     words = _resolve(conflict, "--value", value)
     return _settled(conflict, words, lambda _: value.encode("utf-8"))
 
 
 def take_newest(conflict: KeyConflict) -> Action | None:
-    """Keep the version that was written last; None if that is unknown."""
+    """Build an action that keeps the newest sibling, or return None if the order is unknown."""
     newest = newest_of(conflict)
     return None if newest is None else take(conflict, newest.dot)
 
 
 def settle_each(parts: Mapping[str, Action]) -> Action:
-    """Settle keys, each with its own action."""
+    """Combine per-key actions, given by key, into a single action with one preview."""
     if len(parts) == 1:
         return next(iter(parts.values()))
     preview = [f"{len(parts)} keys will be resolved:"]
@@ -99,28 +100,30 @@ def settle_each(parts: Mapping[str, Action]) -> Action:
 
 
 def _each(parts: Sequence[Action], verb: str, preview: Sequence[str] = ()) -> Action:
-    """The same for many keys. Those that changed since a person saw them are left alone. If one
-    fails, the later ones are not begun, and the earlier ones can be undone."""
+    """Build an action that runs `actions` in order, skipping keys that have changed.
+
+    A failure stops the batch, and the actions that already completed can still be undone.
+    """
 
     def perform(cluster: Cluster) -> ActionResult:
-        done: list[ActionResult] = []
+        results: list[ActionResult] = []
         problem, changed = "", 0
-        for part in parts:
+        for action in parts:
             try:
-                done.append(part.perform(cluster))
+                results.append(action.perform(cluster))
             except ChangedMeanwhileError:
                 changed += 1
             except StoreError as error:
-                if not done:
+                if not results:
                     raise
                 problem = f"; {error.message}"
                 break
-        sentence = f"{verb} {len(done)} of {counted(len(parts), 'key')}"
+        message = f"{verb} {len(results)} of {counted(len(parts), 'key')}"
         if changed:
-            sentence += f"; skipped {changed} that changed in the meantime"
-        undos = [one.undo for one in done if one.undo is not None]
+            message += f"; skipped {changed} that changed in the meantime"
+        undos = [result.undo for result in results if result.undo is not None]
         undo = _each(undos, "restored the siblings of") if undos else None
-        return ActionResult(sentence + problem, undo)
+        return ActionResult(message + problem, undo)
 
     return Action((), perform, preview=tuple(preview))
 
@@ -132,18 +135,18 @@ def _resolve(conflict: KeyConflict, rule: str, value: str) -> tuple[str, ...]:
 def _settled(
     conflict: KeyConflict, words: tuple[str, ...], choose: Choice, preview: Sequence[str] = ()
 ) -> Action:
-    shown = [version.dot for version in conflict.versions]
+    dots = [version.dot for version in conflict.versions]
     key = brief_text(conflict.key)
 
     def perform(cluster: Cluster) -> ActionResult:
-        settled = settle_versions(cluster, conflict.key, shown, choose)
+        resolution = settle_versions(cluster, conflict.key, dots, choose)
 
         def undo(cluster: Cluster) -> ActionResult:
-            unsettle_versions(cluster, conflict.key, settled)
-            return ActionResult(f"restored {len(settled.replaced)} siblings of {key}")
+            unsettle_versions(cluster, conflict.key, resolution)
+            return ActionResult(f"restored {len(resolution.replaced)} siblings of {key}")
 
-        # No single command can undo it.
-        holders = ", ".join(settled.result.acked)
+        # The undo action has no equivalent command.
+        holders = ", ".join(resolution.result.acked)
         return ActionResult(f"resolved {key} (acknowledged by {holders})", Action((), undo))
 
     return Action(words, perform, preview=tuple(preview))

@@ -1,6 +1,7 @@
-"""Dialogs.
+"""The dashboard's modal dialogs.
 
-* `dialogs`: confirmation, help, and the menu that Enter opens. `help_text`: what the help says.
-* `partition_dialog`: plans a partition.
-* `edit_dialog`: edit a value without changing what was not edited.
+* `common`: confirmation, help and context menu dialogs.
+* `help_text`: the contents of the help dialog.
+* `partition`: the network partition planner.
+* `edit`: the value editor, which preserves unedited text exactly.
 """

@@ -1,4 +1,4 @@
-"""Dialogs for confirmation and help, and the menu that Enter opens."""
+"""The confirmation, help and context menu dialogs."""
 
 from __future__ import annotations
 
@@ -23,11 +23,14 @@ from kvctl.text.width import steady, width_of
 from kvctl.text.wrap import command_rows
 
 COMMAND_WIDTH = 68
-"""Width of a line in a dialog, in cells, on a screen of 72 columns."""
+"""The width of a dialog's text in cells, on a 72-column screen."""
 
 
 class ConfirmDialog(Dialog[bool]):
-    """Shows the effects of an action and asks. Escape cancels; Enter too, unless it is harmless."""
+    """A dialog that lists an action's effects and asks for confirmation.
+
+    Escape cancels. Enter also cancels by default, unless the action is harmless.
+    """
 
     yields_to = Dialog.yields_to | {"walk"}
 
@@ -55,8 +58,10 @@ class ConfirmDialog(Dialog[bool]):
         typed: str = "",
         cluster: str = "",
     ) -> None:
-        """`command`: the equivalent command, without `kvctl`; `typed`: the text to type to
-        confirm."""
+        """Create the dialog for `command`, given as `kvctl` arguments.
+
+        If `confirmation_text` is set, the user must type it to confirm.
+        """
         super().__init__()
         self._command = command_rows(command, cluster, width=COMMAND_WIDTH)
         self._lines = lines
@@ -64,7 +69,7 @@ class ConfirmDialog(Dialog[bool]):
         self._typed = typed
 
     def compose(self) -> ComposeResult:
-        # What is focused is scrolled to, so a low screen shows the buttons.
+        # The focused widget is scrolled into view, so the buttons are visible on a short screen.
         with VerticalScroll(can_focus=False):
             if self._command:
                 yield WrappedText(*self._command, id="question")
@@ -79,21 +84,21 @@ class ConfirmDialog(Dialog[bool]):
                 yield Button("Confirm", id="yes", variant="warning", disabled=bool(self._typed))
 
     def on_mount(self) -> None:
-        """Focus Cancel if the action takes something away, so that Enter does no harm."""
+        """Focus Cancel if the action is harmful, so that Enter is safe."""
         focused = "#typed" if self._typed else "#yes" if self._is_harmless else "#cancel"
         self.query_one(focused).focus()
 
     def on_input_changed(self, event: Input.Changed) -> None:
-        """Enable the button when the right text is typed."""
+        """Enable the Confirm button when the typed text matches."""
         self.query_one("#yes", Button).disabled = event.value != self._typed
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
-        """Enter confirms, if the right text is typed."""
+        """Confirm on Enter if the typed text matches."""
         if event.value == self._typed:
             self.dismiss(True)
 
     def action_agree(self) -> None:
-        """A single letter is not enough where a name has to be typed."""
+        """Confirm on `y`, unless the user is required to type a name."""
         if not self._typed:
             self.dismiss(True)
 
@@ -102,7 +107,7 @@ class ConfirmDialog(Dialog[bool]):
 
 
 class HelpDialog(Dialog[str]):
-    """Shows the keys and how to read the page. Returns a key to press, or ""."""
+    """The help for the current page. Its result is the key that the user clicked, or ""."""
 
     yields_to = Dialog.yields_to | {"walk"}
 
@@ -124,7 +129,7 @@ CHOICE_COMMAND_WIDTH = 34
 
 
 class Choices(OptionList):
-    """The choices. A page up or down is one of the text above them."""
+    """The list of menu items. Page Up and Page Down scroll the text above the list."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("k", "cursor_up", "up", show=False),
@@ -135,7 +140,7 @@ class Choices(OptionList):
 
 
 class MenuDialog(Dialog[Choice | None]):
-    """Returns the choice; None if cancelled."""
+    """A context menu. Its result is the selected item, or None if it was canceled."""
 
     DEFAULT_CSS = """
     MenuDialog #whole { height: auto; max-height: 50vh; }
@@ -148,7 +153,7 @@ class MenuDialog(Dialog[Choice | None]):
     BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,q,enter", "dismiss(None)", "close")]
 
     def __init__(self, menu: Menu, cluster: str = "") -> None:
-        """`cluster`: the cluster to name in commands, or ""."""
+        """Create the dialog. `cluster` is the cluster name to show in commands, or ""."""
         super().__init__(classes="" if menu.choices else "-reading")
         self._menu = menu
         self._cluster = cluster
@@ -164,20 +169,20 @@ class MenuDialog(Dialog[Choice | None]):
                 yield Choices(*map(self._line, choices), compact=True)
 
     def _line(self, choice: Choice) -> Text:
-        does = choice.does
-        words = () if isinstance(does, str) else command_words(does[0], does[1:])
+        target = choice.does
+        words = () if isinstance(target, str) else command_words(target[0], target[1:])
         command = command_line(words, self._cluster)
         if width_of(command) > CHOICE_COMMAND_WIDTH:
-            command = ""  # a part of it may be another command
-        what = (f"{steady(choice.what):<31} ", WARN if choice.acts else "")
-        return Text.assemble((f"{choice.key:<5}", "bold"), what, (steady(command), DIM))
+            command = ""  # a truncated command could be a different valid command
+        label = (f"{steady(choice.what):<31} ", WARN if choice.acts else "")
+        return Text.assemble((f"{choice.key:<5}", "bold"), label, (steady(command), DIM))
 
     def on_option_list_option_selected(self, event: OptionList.OptionSelected) -> None:
-        """Enter or a click picks a choice."""
+        """Select an item on Enter or a click."""
         self.dismiss(self._menu.choices[event.option_index])
 
     def on_key(self, event: Key) -> None:
-        """So does its letter."""
+        """Select an item by its shortcut key."""
         for choice in self._menu.choices:
             if choice.key == event.character:
                 event.stop()

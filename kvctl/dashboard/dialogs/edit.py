@@ -1,13 +1,13 @@
-r"""A dialog to edit a value of several lines.
+r"""A dialog for editing a multi-line value.
 
-A value that is saved without edits is the same to the last byte. An editor holds lines of
-printable characters, with `\n` between them. A text with other characters, such as `\r`, a form
-feed, U+2028, escape sequences or emoji of uncertain width, is edited in a written form: these
-characters as codes, and a backslash as two. All other texts are edited as they are.
+A value that is saved without edits is preserved byte for byte. The editor can hold only lines of
+printable characters separated by `\n`. Text with other characters, such as `\r`, form feeds,
+U+2028, terminal escape sequences or emoji of ambiguous width, is edited in escaped form: those
+characters become escape codes, and backslashes are doubled. All other text is edited as is.
 
-    a\r\n     ↔  a\r          (the backslash and the r are characters that can be edited)
+    a\r\n     ↔  a\r          (the backslash and the r are ordinary editable characters)
     b\f       ↔  b\x0c
-    c:\temp   ↔  c:\\temp     only if another character of the text needs a code
+    c:\temp   ↔  c:\\temp     only if some other character in the text needs escaping
 """
 
 from __future__ import annotations
@@ -42,62 +42,62 @@ _NAMED = {"\\": "\\", "t": "\t", "n": "\n", "r": "\r"}
 
 
 class WrittenFormError(Exception):
-    """A backslash does not begin a code. The message says which."""
+    """A backslash does not start a valid escape sequence."""
 
 
 def needs_written_form(text: str) -> bool:
-    """Whether an editor cannot hold the text as it is. It can hold tabs."""
+    """Return True if the editor cannot hold `text` unescaped. Tabs do not need escaping."""
     lines = text.replace("\t", " ").split("\n")
     return any(steady(line) != line for line in lines)
 
 
 def written(text: str) -> str:
-    """The written form of a text. Line feeds separate its lines."""
+    """Return the escaped form of `text`, keeping newlines as line breaks."""
     return "\n".join(steady(line.replace("\\", "\\\\")) for line in text.split("\n"))
 
 
 def meant(form: str) -> str:
-    """The text that a written form stands for. Raises `WrittenFormError`."""
+    """Decode escaped text. Raise `WrittenFormError` for an invalid escape sequence."""
     return _ESCAPE.sub(_character, form)
 
 
 def _character(match: re.Match[str]) -> str:
-    in_bytes, name, *codes = match.groups()
+    byte_escapes, name, *codes = match.groups()
     if name:
         return _NAMED[name]
     try:
-        if in_bytes:
-            # Each `\x` is one byte of the text in UTF-8, so a character may take several.
-            return bytes.fromhex(in_bytes.replace("\\x", "")).decode("utf-8")
+        if byte_escapes:
+            # Each `\x` is one UTF-8 byte, so a single character may take several.
+            return bytes.fromhex(byte_escapes.replace("\\x", "")).decode("utf-8")
         character = chr(int(next(code for code in codes if code), 16))
         character.encode("utf-8")
     except (StopIteration, ValueError, OverflowError) as error:
-        after = match.string[match.start() : match.start() + 6].split("\n", 1)[0]
+        excerpt = match.string[match.start() : match.start() + 6].split("\n", 1)[0]
         raise WrittenFormError(
-            f"invalid escape sequence {after}; type \\\\ for a backslash"
+            f"invalid escape sequence {excerpt}; type \\\\ for a backslash"
         ) from error
     return character
 
 
 class SteadyTextArea(TextArea):
-    """Refuses characters that it cannot hold."""
+    """A text area that escapes or rejects the characters that it cannot display."""
 
     class Refused(Message):
-        """Typed or pasted text was refused."""
+        """A message posted when typed or pasted text is rejected."""
 
     def __init__(self, text: str) -> None:
         self.in_codes = needs_written_form(text)
-        """Whether it shows the written form."""
+        """Whether the text is shown in escaped form."""
         super().__init__(written(text) if self.in_codes else text, id="edited", soft_wrap=True)
 
     @property
     def meant(self) -> str:
-        """The edited text. Raises `WrittenFormError`."""
+        """The edited value. Reading it raises `WrittenFormError` if an escape is invalid."""
         return meant(self.text) if self.in_codes else self.text
 
     def edit(self, edit: Edit) -> EditResult:
-        """Handles all typed and pasted text."""
-        # Terminals paste line ends as carriage returns.
+        """Apply an edit, escaping or rejecting special characters in the inserted text."""
+        # Terminals paste line endings as carriage returns.
         text = edit.text.replace("\r\n", "\n").replace("\r", "\n")
         if needs_written_form(text):
             if not self.in_codes:
@@ -108,7 +108,7 @@ class SteadyTextArea(TextArea):
 
 
 class EditDialog(Dialog[str | None]):
-    """Returns the text; None if cancelled."""
+    """The value editor. Its result is the edited text, or None if it was canceled."""
 
     DEFAULT_CSS = """
     EditDialog > Vertical { width: 90%; height: 80%; }
@@ -134,14 +134,14 @@ class EditDialog(Dialog[str | None]):
         self._area.focus()
 
     def on_steady_text_area_refused(self) -> None:
-        """Say why the text was refused."""
+        """Explain why the input was rejected."""
         self._tell("cannot insert text that contains control or other special characters")
 
     def _tell(self, sentence: str) -> None:
         self.query_one("#ways-out", WrappedText).show(Text(sentence, WARN), WAYS_OUT)
 
     def action_write(self) -> None:
-        """Return the text, if it is valid."""
+        """Close the dialog with the edited text, or show an error if an escape is invalid."""
         try:
             text = self._area.meant
         except WrittenFormError as error:

@@ -1,4 +1,4 @@
-"""The text of the help: the keys of a page, how to read it, and what all pages have in common."""
+"""The contents of the help dialog: page keys, explanations, the legend and global keys."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ OTHER_KEYS = (
     Key("< >", "decrease or increase the replay speed"),
 )
 EXPLAINED_MAX = 3
-"""Questions that the help answers; a cluster that is cut in two raises many."""
+"""The maximum number of explanations, since a partitioned cluster would produce many."""
 _SENTENCES = re.compile(r"(?<=\.) (?=[A-Z])")
 
 
 def explanations_of(page: Page, scene: Scene) -> Sequence[Explanation]:
-    """The questions that a page raises now, with their answers."""
-    told = (one for one in page.explanations(scene) if one is not None)
-    return list(islice(told, EXPLAINED_MAX))
+    """Return the first few explanations that apply to what `page` currently shows."""
+    explanations = (item for item in page.explanations(scene) if item is not None)
+    return list(islice(explanations, EXPLAINED_MAX))
 
 
 def help_text(
@@ -44,11 +44,11 @@ def help_text(
     pages: Iterable[Key] = (),
     commands: Iterable[tuple[str, str]] = USAGES,
 ) -> Text:
-    """Help for a page: its keys, the questions that the picture raises now, how to read it, then
-    what is the same on all pages. A click on a key presses it.
+    """Build the help for `page`, followed by the help common to all pages.
 
-    `can_act`: whether keys that change the cluster do so, and are listed. `pages`: their keys.
-    `commands`: what can be typed: (usage, summary)."""
+    Clicking a key in the text presses it. Keys that change the cluster are listed only if `can_act`
+    is true. `pages` lists the keys that switch pages, and `commands` the (usage, summary) pairs.
+    """
     text = Text()
     text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n\n")
     _add_keys(text, [key for key in page.KEYS if can_act or not key.acts])
@@ -56,18 +56,18 @@ def help_text(
         _add_heading(text, question)
         text.append("\n".join(sentences) + "\n")
     _add_heading(text, "About this page")
-    told = Text("\n".join(_SENTENCES.split(page.HELP)) + "\n")
-    told.highlight_regex(r"\b[A-Z]{3,}\b", "bold")
-    text.append_text(told)
+    page_help = Text("\n".join(_SENTENCES.split(page.HELP)) + "\n")
+    page_help.highlight_regex(r"\b[A-Z]{3,}\b", "bold")
+    text.append_text(page_help)
     _add_heading(text, "Legend")
     text.append("  " + "  ".join(map(state_text, Condition)) + "\n")
     text.append(f"  {ANSWERED} counted toward quorum  {UNANSWERED} contacted, not counted")
     text.append(f"  {AWAY} unreachable\n")
     text.append("  replay bar (click to seek):  + topology change  ! new conflict\n")
     _add_heading(text, "Global keys")
-    own = {key.name for key in page.KEYS}
-    everywhere = [key for key in GLOBAL_KEYS if key.name not in own]
-    _add_keys(text, [key for key in everywhere if can_act or not key.acts])
+    page_keys = {key.name for key in page.KEYS}
+    global_keys = [key for key in GLOBAL_KEYS if key.name not in page_keys]
+    _add_keys(text, [key for key in global_keys if can_act or not key.acts])
     _add_keys(text, [*pages, *OTHER_KEYS])
     _add_heading(text, "Commands (press : to enter one)")
     for usage, summary in commands:
@@ -77,9 +77,9 @@ def help_text(
 
 
 def _add_keys(text: Text, keys: Iterable[Key]) -> None:
-    for key, what, *_ in keys:
+    for key, label, *_ in keys:
         text.append("  ")
-        text.append_text(linked((key, " " * (10 - len(key)) + what), action="screen.dismiss"))
+        text.append_text(linked((key, " " * (10 - len(key)) + label), action="screen.dismiss"))
         text.append("\n")
 
 

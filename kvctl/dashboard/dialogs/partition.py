@@ -1,4 +1,4 @@
-"""The dialog to plan a partition: groups, single links, and what each side could still do.
+"""The dialog for planning a network partition and previewing each side's availability.
 
     GROUP (0: bridge)     LINKS (row to column; space toggles)
                           n1   n2   n3
@@ -6,8 +6,8 @@
     n2       .  1  .      .    -    ╳
     n3       .  .  2      ╳    ╳    -
 
-The preview below is computed again after every key, from the current state of the cluster, with its
-nodes that are down and its links that are already cut.
+The preview below the grid is recomputed after every key press from the cluster's current state,
+including nodes that are down and links that are already cut.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ CUT = glyphs.sign_of(Condition.CUT)[0]
 HEAD_HEIGHT = 2
 NAME_WIDTH, GROUP_WIDTH, LINK_WIDTH_MAX = 8, 3, 5
 IN_GROUPS = -1
-"""The column of the cursor when it is not on a link."""
+"""The cursor's column when it is on a node's group rather than on a link."""
 
 
 class PlanPane(Widget, can_focus=True):
-    """A line for each node: its group, and which links from it are cut."""
+    """A grid with one row per node, showing its group and its outgoing links."""
 
     DEFAULT_CSS = "PlanPane { height: auto; }"
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -71,12 +71,12 @@ class PlanPane(Widget, can_focus=True):
 
     @property
     def _groups(self) -> range:
-        """The groups that have a column; the first one is the bridge."""
+        """The groups that have a column, starting with the bridge."""
         return range(min(GROUPS_MAX, max([2, *self.plan.groups.values()])) + 1)
 
     @property
     def _links_at(self) -> int:
-        """Where the columns of links begin."""
+        """The x offset of the first link column."""
         return NAME_WIDTH + GROUP_WIDTH * len(self._groups) + 1
 
     @property
@@ -85,22 +85,22 @@ class PlanPane(Widget, can_focus=True):
         return min(LINK_WIDTH_MAX, max(1, room))
 
     def render(self) -> Text:
-        """Links that differ from their groups are underlined."""
+        """Draw the grid, underlining the links that were toggled individually."""
         names, width = self.plan.names, self._link_width
         text = Text(
             f"{'GROUP (0: bridge)':<{self._links_at}}LINKS (row to column; space toggles)", DIM
         )
         text.append("\n" + " " * self._links_at)
-        for head in glyphs.column_heads(names, max(1, width - 1)):
-            text.append(fitted(steady(head), max(1, width - 1)).ljust(width))
+        for heading in glyphs.column_heads(names, max(1, width - 1)):
+            text.append(fitted(steady(heading), max(1, width - 1)).ljust(width))
         for row, (sender, group) in enumerate(self.plan.groups.items()):
             cursor = self.column if row == self.row and self.has_focus else None
             name = fitted(steady(sender), NAME_WIDTH)
             text.append("\n").append(name, Style(reverse=cursor == IN_GROUPS))
-            for one in self._groups:
-                is_in = one == group
-                color = f"bold {glyphs.color_of_node(one)}" if is_in else DIM
-                text.append(f" {one if is_in else '.'} ", color)
+            for candidate in self._groups:
+                is_member = candidate == group
+                color = f"bold {glyphs.color_of_node(candidate)}" if is_member else DIM
+                text.append(f" {candidate if is_member else '.'} ", color)
             text.append(" ")
             for column, receiver in enumerate(names):
                 link = (sender, receiver)
@@ -112,33 +112,33 @@ class PlanPane(Widget, can_focus=True):
         return text
 
     def action_step(self, by: int) -> None:
-        """Move the cursor, and scroll the surrounding pane until its line is visible."""
+        """Move the cursor vertically, and scroll its row into view."""
         self.row = (self.row + by) % len(self.plan.groups)
-        pane = next(one for one in self.ancestors if isinstance(one, VerticalScroll))
-        part = Region(0, self.row + HEAD_HEIGHT, 1, 1).translate(self.virtual_region.offset)
-        pane.scroll_to_region(part, animate=False, x_axis=False)
+        pane = next(ancestor for ancestor in self.ancestors if isinstance(ancestor, VerticalScroll))
+        region = Region(0, self.row + HEAD_HEIGHT, 1, 1).translate(self.virtual_region.offset)
+        pane.scroll_to_region(region, animate=False, x_axis=False)
 
     def action_across(self, by: int) -> None:
-        """Move the node to a neighbouring group, or the cursor to a neighbouring link."""
+        """Move the node to an adjacent group, or the cursor to an adjacent link."""
         if self.column == IN_GROUPS:
             self.plan = self.plan.moved(self.node, by)
         else:
             self.column = (self.column + by) % len(self.plan.groups)
 
     def action_turn_to_others(self) -> None:
-        """Go from the groups to the links, or back."""
+        """Switch the cursor between the groups and the links."""
         self.column = 1 % len(self.plan.groups) if self.column == IN_GROUPS else IN_GROUPS
 
     def action_group(self, group: int) -> None:
         self.plan = self.plan.with_group(self.node, group)
 
     def action_cut(self) -> None:
-        """Cut the link under the cursor, or restore it."""
+        """Toggle the link under the cursor."""
         if self.column not in (IN_GROUPS, self.row):
             self.plan = self.plan.with_turned((self.node, self.plan.names[self.column]))
 
     def on_click(self, event: Click) -> None:
-        """A click moves the node to the group there, or cuts or restores the link there."""
+        """Move the node to the clicked group, or toggle the clicked link."""
         row, group = event.y - HEAD_HEIGHT, (event.x - NAME_WIDTH) // GROUP_WIDTH
         column = (event.x - self._links_at) // self._link_width
         if not (0 <= row < len(self.plan.groups) and column < len(self.plan.groups)):
@@ -151,7 +151,7 @@ class PlanPane(Widget, can_focus=True):
 
 
 class PartitionDialog(Dialog[Sequence[str]]):
-    """Returns the words of the command that cuts; () if cancelled."""
+    """The partition planner. Its result is the command to run, or () if it was canceled."""
 
     DEFAULT_CSS = """
     PartitionDialog > Vertical {
@@ -173,9 +173,10 @@ class PartitionDialog(Dialog[Sequence[str]]):
     def __init__(
         self, view: Callable[[], ClusterView], node: str = "", *, cluster: str = ""
     ) -> None:
-        """`view` returns the current state of the cluster; the cursor begins at `node`.
+        """Create the dialog with the cursor on `node`.
 
-        `cluster`: the cluster to name in the command, or "".
+        `view` returns the cluster's current state. `cluster` is the cluster name to show in the
+        command, or "".
         """
         super().__init__()
         self._view = view
@@ -209,11 +210,11 @@ class PartitionDialog(Dialog[Sequence[str]]):
         self.watch(self.pane, "plan", self.renew)
 
     def action_preset(self, name: str) -> None:
-        """Use a preset, for the node under the cursor."""
+        """Apply a preset, using the node under the cursor if the preset needs one."""
         self.pane.plan = PRESETS[name](self.pane.plan.names, self.pane.node, Random())
 
     def action_cut(self) -> None:
-        """Return the command, if it cuts a link."""
+        """Close the dialog with the plan's command, unless the plan cuts no links."""
         if self.pane.plan.links():
             self.dismiss(self.pane.plan.words())
         else:
@@ -222,7 +223,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
     # ------------------------------------------------------------ preview
 
     def renew(self) -> None:
-        """Compute the effects of the plan on the cluster in its current state."""
+        """Recompute the preview from the plan and the cluster's current state."""
         self.query_one("#preview", WrappedText).show(*self._preview_lines(self._view()))
 
     def _preview_lines(self, view: ClusterView) -> list[Text]:
@@ -235,8 +236,8 @@ class PartitionDialog(Dialog[Sequence[str]]):
         text.append(f"{outlook.full} ranges ok, ", OK if outlook.full else DIM)
         text.append(f"{outlook.degraded} degraded, ", WARN if outlook.degraded else DIM)
         text.append(f"{outlook.no_write} with no write quorum", BAD if outlook.no_write else DIM)
-        nothing = "no additional links to cut" if view.faults else "no links to cut"
-        lines = [Text(row, "bold") for row in command or [nothing]]
+        placeholder = "no additional links to cut" if view.faults else "no links to cut"
+        lines = [Text(row, "bold") for row in command or [placeholder]]
         lines.append(text)
         for side in outlook.sides[:SIDES_SHOWN_MAX]:
             lines.append(Text(describe_side(side), _style_of(side)))

@@ -1,10 +1,10 @@
-"""The pages, in the order of their keys. A new page is listed here and nowhere else.
+"""The dashboard's pages. To register a new page, add it to `PAGES`.
 
-`overview`, `nodes`, `conflicts`, `hints`, `merkle`, `timeline`, `logs` and `load` have one page
-each. `page` is their base class, `parts` has their tables and panes.
+Each page has its own module, `base` has their base class, and their tables and panes are in
+`kvctl.dashboard.widgets`.
 
-The module of a page is imported when the page is made, which is after the first picture for all but
-the overview (`kvctl.dashboard.app_base`).
+A page's module is imported when the page is created. For every page except the overview, that
+happens after the first frame (see `kvctl.dashboard.app_base`).
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ PAGES = {
     "7": "logs",
     "8": "load",
 }
-"""Key → the name of its page. The class of `nodes` is `NodesPage` in the module `nodes`."""
+"""Page names by key binding. The page `nodes` is the class `NodesPage` in the module `nodes`."""
 
 
 def page_class(name: str) -> type[Page]:
-    """The class of the page with this name."""
+    """Import and return the class of the page called `name`."""
     module = import_module(f"{__name__}.{name}")
     found: type[Page] = getattr(module, f"{name.capitalize()}Page")
     return found

@@ -1,13 +1,12 @@
-"""A page: one of the screens under the keys 1 to 8.
+"""The base class of the pages that the keys 1 to 8 select.
 
-To add one: subclass `Page`, compose widgets, paint them from a `Scene`, and give it a key in
-`kvctl.dashboard.pages`. `paint` is called a few times per second while the page is shown, and
-only if the view changed or somebody did something. It passes rows and pictures to widgets that
-redraw only the differences. Code that needs no screen belongs in
-`kvctl.analysis`.
+To add a page, subclass `Page`, compose its widgets, paint them from a `RenderContext`, and assign
+it a key in `kvctl.dashboard.pages`. While the page is visible, `paint` is called up to a few times
+per second, whenever the view changes or the user acts. It passes rows and drawings to widgets that
+redraw only what changed. Logic that does not need a screen belongs in `kvctl.analysis`.
 
-A page asks the application for actions on the cluster (`host`), and looks up data that no other
-page shows (`lookup`, `take`).
+A page requests changes to the cluster through `host`, and fetches page-specific data with `lookup`
+and `receive_lookup`.
 """
 
 from __future__ import annotations
@@ -35,51 +34,51 @@ if TYPE_CHECKING:
     from kvctl_node.errors import StoreError
 
 Lookup = Callable[["Lookups"], object]
-"""A lookup for one page; called in a thread."""
+"""A page's query, which is called in a worker thread."""
 _Panel = TypeVar("_Panel", bound=Widget)
 
 
 def panel(title: str, widget: _Panel) -> _Panel:
-    """The widget with a border and a title, if the screen has room for them."""
+    """Give `widget` a title and a border, which are shown if the screen is large enough."""
     widget.border_title = title
     return widget.add_class("panel")
 
 
 class Host(Protocol):
-    """The application, as far as pages need it."""
+    """The application interface that pages depend on."""
 
     view: ClusterView
     page: Page
 
     def act(self, *words: str) -> None:
-        """Do what a command means."""
+        """Resolve a command such as `kill n2` and submit its action."""
 
     def do(self, action: Action) -> None:
-        """Have an action carried out."""
+        """Run an action, asking for confirmation first if needed."""
 
     def look_now(self) -> None:
-        """Have `lookup` called now."""
+        """Run the current page's lookup as soon as possible."""
 
     def notify_line(
         self, sentence: str, style: str = "", hint: str = "", command: Sequence[str] = ()
     ) -> None:
-        """Show a message above the keys."""
+        """Show a message in the status bar."""
 
     def paint(self) -> None:
-        """Paint the page, if anything has changed."""
+        """Paint the current page if anything has changed."""
 
 
 class Page(Container):
-    """Base of all pages."""
+    """The base class of all pages."""
 
     DEFAULT_CSS = "Page { height: 1fr; }"
 
     NAME: ClassVar[str] = ""
-    """One lower-case word: its command and its title; its id is `page-<name>`."""
+    """One lower-case word, used as the page's command and title, and in its ID `page-<name>`."""
     SUMMARY: ClassVar[str] = ""
-    """Its content, in a few words."""
+    """A short description of the page's contents."""
     KEYS: ClassVar[tuple[Key, ...]] = ()
-    """Its own keys, which work while it is shown."""
+    """The key bindings that are active only on this page."""
 
     def __init_subclass__(cls, **options: Any) -> None:
         cls.BINDINGS = bindings_of(cls.KEYS)
@@ -88,39 +87,44 @@ class Page(Container):
     def __init__(self) -> None:
         super().__init__(id=f"page-{self.NAME}")
         self.revision = 0
-        """Raised to have it painted although the view did not change: by the application after
-        every action, and by the page for what comes otherwise, such as an answer."""
+        """A counter that forces a repaint when the view has not changed.
+
+        The application increments it after every action, and the page does so for other changes,
+        such as a lookup result.
+        """
         self._looked: tuple[object, int] = (None, 0)
-        """The signs of change at the last lookup, and its time."""
+        """The fingerprint and time of the last lookup."""
 
     @property
     def host(self) -> Host:
-        """The application."""
+        """The application that hosts the page."""
         return cast("Host", self.app)
 
     def say(self, sentence: str, hint: str = "", command: Sequence[str] = ()) -> None:
-        """Show a message above the keys: a sentence, a hint, and the words of a command."""
+        """Show a dimmed message in the status bar, with an optional hint and command."""
         self.host.notify_line(sentence, DIM, hint, command)
 
     def lookup(self, view: ClusterView) -> Lookup | None:
-        """The next lookup, or None. Called about once per second while the page is shown."""
+        """Return the query to run next, or None. Called about once per second while visible."""
         return None
 
     def is_due(self, signs: object, at_ms: int, again_after_ms: int) -> bool:
-        """Whether to repeat a costly lookup: if these signs of a change are others than at the last
-        one, and regularly. True counts as a lookup."""
-        before, looked_ms = self._looked
-        if signs == before and at_ms < looked_ms + again_after_ms:
+        """Return True if an expensive lookup is due, and record it as done.
+
+        A lookup is due if `fingerprint` has changed or `interval_ms` has passed since the last one.
+        """
+        previous, previous_ms = self._looked
+        if signs == previous and at_ms < previous_ms + again_after_ms:
             return False
         self._looked = (signs, at_ms)
         return True
 
     def look_again(self) -> None:
-        """Make the next lookup due, whatever the signs are."""
+        """Make the next lookup due even if its fingerprint has not changed."""
         self._looked = (None, 0)
 
     def take(self, answer: object) -> None:
-        """Receive the answer of the last `lookup`. Observations are already in the view."""
+        """Handle the result of `lookup`. If it is an observation, the view already includes it."""
 
     def on_lookup_failed(self, error: StoreError) -> None:
         """Report that the last `lookup` failed, unless the user has moved to another page."""
@@ -133,53 +137,55 @@ class Page(Container):
         return False
 
     def forget(self) -> None:
-        """Drop the answers of lookups: the dashboard shows another cluster now."""
+        """Discard cached lookup results, because the dashboard shows a different cluster."""
 
     def on_refused(self, action: Action) -> None:
-        """An action of this page failed, or was only partly done."""
+        """Handle an action that failed or only partly completed."""
 
     def on_fixed_table_cursor_moved(self) -> None:
-        """Paint again: much of a page depends on the row under the cursor."""
+        """Repaint, because much of a page depends on the row under the cursor."""
         self.revision += 1
         self.host.paint()
 
     def paint(self, scene: Scene) -> None:
-        """Show what is true now."""
+        """Update the page's widgets from `context`."""
         raise NotImplementedError
 
     @property
     def HELP(self) -> str:  # type: ignore[override]
-        """How to read it, in a few sentences; from the manual."""
+        """The page's section of the manual, which explains how to read it."""
         return section("dashboard", self.NAME)
 
     @property
     def table(self) -> FixedTable:
-        """The table that the page is about, the first one."""
+        """The page's main table, which is the first one by default."""
         return self.query_one(FixedTable)
 
     @property
     def choosing_table(self) -> FixedTable | None:
-        """The table whose cursor chooses the node; None if something else does."""
+        """The table whose cursor selects the node, or None if the node is selected another way."""
         return self.table
 
     @property
     def selected_node(self) -> str:
-        """The node that K, P and R act on; "" if none is selected."""
+        """The node that K, P and R act on, or "" if no node is selected."""
         return self.table.cursor_key
 
     def menu(self, scene: Scene) -> Menu | None:
-        """What Enter shows of the thing under the cursor; None if there is none."""
+        """Return the context menu for the item under the cursor, or None if there is no item."""
         return node_menu(scene, self.selected_node)
 
     def show_node(self, name: str) -> None:
-        """Put the cursor on a node, or show only what is about it."""
+        """Select a node, or restrict the page to that node."""
 
     def show_pair(self, one: str, other: str) -> None:
-        """Put the cursor on a pair of nodes, where the page has pairs."""
+        """Select a pair of nodes, if the page lists pairs."""
 
     def explanations(self, scene: Scene) -> Iterable[Explanation | None]:
-        """What the help answers first: the questions that the picture raises now. As a rule, why
-        nodes are away, the selected one first."""
+        """Yield the explanations that the help shows for the page's current contents.
+
+        By default, these cover version skew and node outages, starting with the selected node.
+        """
         yield explain_versions(scene.view)
         names = sorted(scene.conditions, key=lambda name: name != self.selected_node)
         for name in names:
@@ -188,13 +194,13 @@ class Page(Container):
 
     @property
     def trail(self) -> str:
-        """The selected item, for the header, or ""."""
+        """The name of the selected item for the header, or ""."""
         return self.selected_node
 
     def step_back(self) -> bool:
-        """Undo the last navigation step on this page; False if there is none."""
+        """Go back one step within the page. Return False if there is nowhere to go back to."""
         return False
 
     def focus_first(self) -> None:
-        """Focus the main widget, at once: keys that have come already are for this page."""
+        """Focus the main widget immediately, because already queued keys are meant for it."""
         self.screen.set_focus(self.table)

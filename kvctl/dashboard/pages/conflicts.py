@@ -1,4 +1,4 @@
-"""Keys with siblings: their versions side by side, and actions that settle on one value."""
+"""The conflicts page, which compares siblings side by side and resolves them."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ from kvctl.text.plural import counted
 from kvctl_node.errors import StoreError
 
 AGAIN_AFTER_MS = 15_000
-"""Time between scans for siblings while no node reports a change."""
+"""The interval between scans while no node reports a change in its conflict count."""
 RETRY_AFTER_MS = 2000
-"""Time between scans while they fail or are partial."""
+"""The interval between scans after a failed or partial scan."""
 
 COLUMNS = (
     Column("", 1),
@@ -50,7 +50,7 @@ _SETTLING = (
 
 
 class ConflictsPage(Page):
-    """The third page."""
+    """The page that lists keys with siblings."""
 
     NAME = "conflicts"
     SUMMARY = "inspect and resolve siblings"
@@ -76,11 +76,11 @@ class ConflictsPage(Page):
         self._keys: dict[str, KeyConflict] = {}
         self._marked: frozenset[str] = frozenset()
         self._drafts: dict[str, str] = {}
-        """Key → the edited text that was refused, while the key has siblings."""
+        """Edited text whose write failed, by key. It is kept as long as the key has siblings."""
         self._edited: tuple[Action, str, str] | None = None
-        """The last edit: the action, the key and the text."""
+        """The action, key and text of the last edit."""
         self._shows: tuple[object, ...] = ()
-        """The inputs of the rows, which are built only once, because there may be thousands."""
+        """The inputs of the current rows, kept to avoid rebuilding thousands of rows per paint."""
         self._failure = ""
         """Why the last scan failed, or "" if it returned a result."""
 
@@ -89,10 +89,10 @@ class ConflictsPage(Page):
         yield panel("keys with siblings", SortedTable(id="conflict-keys"))
         yield panel("siblings", TextPane(id="siblings"))
 
-    # ------------------------------------------------------------ looking
+    # ------------------------------------------------------------ scanning and display
 
     def lookup(self, view: ClusterView) -> Lookup | None:
-        """Scan when the nodes' counts of conflicts change, and regularly."""
+        """Scan when a node's conflict count changes, and periodically otherwise."""
         counts = tuple(node.said.conflicts for node in view.nodes.values())
         interval_ms = RETRY_AFTER_MS if self.awaits_recovery else AGAIN_AFTER_MS
         if not self.is_due(counts, view.at_ms, interval_ms):
@@ -101,8 +101,8 @@ class ConflictsPage(Page):
 
     @property
     def awaits_recovery(self) -> bool:
-        seen = self.host.view.siblings
-        return bool(self._failure or (seen and seen.gaps))
+        scan = self.host.view.siblings
+        return bool(self._failure or (scan and scan.gaps))
 
     def take(self, answer: object) -> None:
         """Clear the failure of an earlier scan."""
@@ -115,7 +115,7 @@ class ConflictsPage(Page):
         self.revision += 1
 
     def forget(self) -> None:
-        """Scan at once."""
+        """Discard drafts and errors, and make a new scan due."""
         self.look_again()
         self._drafts.clear()
         self._failure = ""
@@ -132,7 +132,7 @@ class ConflictsPage(Page):
 
     @property
     def selected_node(self) -> str:
-        """The node that coordinated the chosen version."""
+        """The node that coordinated the selected sibling."""
         conflict = self.conflict
         return "" if conflict is None else conflict.versions[self._place(conflict)].dot[0]
 
@@ -141,33 +141,31 @@ class ConflictsPage(Page):
         return "" if self.conflict is None else self.conflict.key
 
     def paint(self, scene: Scene) -> None:
-        seen = scene.view.siblings
-        self._paint_problem(seen)
-        shows = (seen, scene.filter, self._marked, self._failure)
-        if shows != self._shows:
-            self._shows = shows
-            self._keys = {} if seen is None else {one.key: one for one in seen.keys}
+        scan = scene.view.siblings
+        self._paint_problem(scan)
+        inputs = (scan, scene.filter, self._marked, self._failure)
+        if inputs != self._shows:
+            self._shows = inputs
+            self._keys = {} if scan is None else {conflict.key: conflict for conflict in scan.keys}
             self._marked &= self._keys.keys()
-            for settled in self._drafts.keys() - self._keys.keys():
-                del self._drafts[settled]
-            at_ms = 0 if seen is None else seen.at_ms
+            for resolved in self._drafts.keys() - self._keys.keys():
+                del self._drafts[resolved]
+            at_ms = 0 if scan is None else scan.at_ms
             rows = [
-                _row(one, at_ms, is_marked=one.key in self._marked)
-                for one in self._keys.values()
-                if scene.matches(one.key)
+                _row(conflict, at_ms, is_marked=conflict.key in self._marked)
+                for conflict in self._keys.values()
+                if scene.matches(conflict.key)
             ]
-            reachable = "reachable " if seen and seen.gaps else ""
-            why_empty = scene.why_empty(f"no {reachable}keys have siblings")
-            if seen is None:
-                looking = (
-                    "no results yet" if self._failure else "scanning for keys with siblings..."
-                )
-                why_empty = scene.why_empty(looking, "no sibling data recorded up to this point")
-            self.table.show(COLUMNS, rows, why_empty)
-        self.query_one("#siblings", TextPane).show(*self._sibling_lines(scene, seen))
+            reachable = "reachable " if scan and scan.gaps else ""
+            empty_message = scene.why_empty(f"no {reachable}keys have siblings")
+            if scan is None:
+                status = "no results yet" if self._failure else "scanning for keys with siblings..."
+                empty_message = scene.why_empty(status, "no sibling data recorded up to this point")
+            self.table.show(COLUMNS, rows, empty_message)
+        self.query_one("#siblings", TextPane).show(*self._sibling_lines(scene, scan))
 
     def _paint_problem(self, seen: ConflictsSeen | None) -> None:
-        """Say above the list why it may be incomplete or out of date."""
+        """Show a banner above the list if it may be incomplete or out of date."""
         problem = Text()
         if self._failure:
             problem = Text(f"scan failed, retrying: {self._failure}", BAD)
@@ -185,35 +183,35 @@ class ConflictsPage(Page):
         lines = sibling_lines(
             conflict, self._place(conflict), max(20, width), max(3, height - 1), seen.at_ms
         )
-        told = Text(f"scanned {age_text(max(0, scene.now_ms - seen.at_ms))} ago", DIM)
+        footer = Text(f"scanned {age_text(max(0, scene.now_ms - seen.at_ms))} ago", DIM)
         if seen.has_more:
-            told.append(f"; only the first {len(seen.keys)} keys are listed", WARN)
-        return [*lines, told]
+            footer.append(f"; only the first {len(seen.keys)} keys are listed", WARN)
+        return [*lines, footer]
 
     def menu(self, scene: Scene) -> Menu | None:
-        """The key, and the ways to settle it."""
+        """Return a menu with the ways to resolve the selected key."""
         conflict = self.conflict
         if conflict is None:
             return None
         node, count = conflict.versions[self._place(conflict)].dot
-        settling = [] if scene.read_only else _SETTLING
-        told = f"This key has {len(conflict.versions)} siblings; {node}:{count} is selected."
-        return Menu(conflict.key, [told], [*settling, *key_choices(conflict.key)])
+        resolve_items = [] if scene.read_only else _SETTLING
+        summary = f"This key has {len(conflict.versions)} siblings; {node}:{count} is selected."
+        return Menu(conflict.key, [summary], [*resolve_items, *key_choices(conflict.key)])
 
     def explanations(self, scene: Scene) -> Iterator[Explanation | None]:
-        """What the clocks of the versions say."""
+        """Explain the selected key's vector clocks first."""
         if self.conflict is not None:
             yield explain_siblings(self.conflict)
         yield from super().explanations(scene)
 
     def _place(self, conflict: KeyConflict) -> int:
-        """The index of the chosen version; 0 for another key."""
+        """Return the index of the selected sibling, resetting it to 0 when the key changes."""
         if conflict.key != self._chosen_key:
             self._chosen_key, self._chosen = conflict.key, 0
         return min(self._chosen, len(conflict.versions) - 1)
 
     def action_choose(self, by: int) -> None:
-        """Choose a neighbouring version."""
+        """Select the previous or next sibling."""
         conflict = self.conflict
         if conflict is not None:
             last = len(conflict.versions) - 1
@@ -222,13 +220,13 @@ class ConflictsPage(Page):
     # ------------------------------------------------------------ marking
 
     def action_mark(self) -> None:
-        """Mark or unmark the key under the cursor, and go to the next one."""
+        """Toggle the mark on the key under the cursor, and move to the next key."""
         if self.conflict is not None:
             self._marked ^= {self.conflict.key}
             self.table.action_move(1)
 
     def action_mark_all(self) -> None:
-        """Mark all listed keys; if all are marked, unmark them."""
+        """Mark all listed keys, or unmark them if they are all marked."""
         listed = frozenset(row.key for row in self.table.rows)
         self._marked = self._marked - listed if listed <= self._marked else self._marked | listed
 
@@ -239,20 +237,27 @@ class ConflictsPage(Page):
         return had_marks
 
     def _settle(self, make: Callable[[KeyConflict], Action | None], why_not: str) -> None:
-        """Settle each marked key, or the one under the cursor, with its own action."""
-        chosen = [one for key, one in self._keys.items() if key in self._marked]
-        chosen = chosen or [one for one in [self._to_settle()] if one is not None]
-        parts = {one.key: action for one in chosen if (action := make(one)) is not None}
-        if left_out := len(chosen) - len(parts):
-            self.say(f"skipped {counted(left_out, 'key')}: {why_not}")
-        if parts:
-            self.look_again()
-            self.host.do(settling.settle_each(parts))
+        """Resolve the marked keys, or the key under the cursor if none are marked.
 
-    # ------------------------------------------------------------ settling
+        `build` returns each key's action, or None to skip the key with `skip_reason`.
+        """
+        conflicts = [conflict for key, conflict in self._keys.items() if key in self._marked]
+        conflicts = conflicts or [
+            conflict for conflict in [self._to_settle()] if conflict is not None
+        ]
+        actions = {
+            conflict.key: action for conflict in conflicts if (action := make(conflict)) is not None
+        }
+        if skipped := len(conflicts) - len(actions):
+            self.say(f"skipped {counted(skipped, 'key')}: {why_not}")
+        if actions:
+            self.look_again()
+            self.host.do(settling.settle_each(actions))
+
+    # ------------------------------------------------------------ resolution
 
     def _to_settle(self) -> KeyConflict | None:
-        """The key to settle. A new scan follows."""
+        """Return the key under the cursor and schedule a rescan, or report that there is none."""
         conflict = self.conflict
         if conflict is None:
             self.say("no key selected")
@@ -261,7 +266,7 @@ class ConflictsPage(Page):
         return conflict
 
     def action_take(self) -> None:
-        """Keep the chosen version; of marked keys the newest."""
+        """Keep the selected sibling, or the newest sibling of each marked key."""
 
         def take(conflict: KeyConflict) -> Action | None:
             if self._marked:
@@ -271,14 +276,14 @@ class ConflictsPage(Page):
         self._settle(take, "cannot determine the newest sibling")
 
     def action_merge(self) -> None:
-        """Merge the lines of all versions, for one key or for all marked ones."""
+        """Merge the siblings line by line, for the marked keys or the key under the cursor."""
         self._settle(
-            lambda one: settling.merge(one) if _is_text(one) else None,
+            lambda conflict: settling.merge(conflict) if _is_text(conflict) else None,
             "binary values cannot be merged line by line",
         )
 
     def action_edit(self) -> None:
-        """Edit the value, starting with the merged lines."""
+        """Open the editor on the siblings' merged lines, or on an unsaved draft."""
         conflict = self._to_settle()
         if conflict is None:
             return
@@ -301,7 +306,7 @@ class ConflictsPage(Page):
         self.app.push_screen(EditDialog(conflict.key, text), on_text)
 
     def on_refused(self, action: Action) -> None:
-        """Keep the edited text for the next try."""
+        """Save the text of a failed edit as a draft for the next attempt."""
         if self._edited is not None and self._edited[0] is action:
             _, key, text = self._edited
             self._drafts[key] = text

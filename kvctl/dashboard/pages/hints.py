@@ -1,4 +1,4 @@
-"""Hints: the queue of each holder and target, and how fast it drains."""
+"""The hints page, which shows each hinted handoff queue and its drain rate."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _RELEASE = Choice("r", "resume all hint delivery", ("hints", "release"))
 
 
 class HintsPage(Page):
-    """The fourth page."""
+    """The page that lists hint queues by holder and target."""
 
     NAME = "hints"
     SUMMARY = "hinted handoff queues"
@@ -54,14 +54,14 @@ class HintsPage(Page):
 
     @property
     def selected_node(self) -> str:
-        """The target under the cursor."""
+        """The target node of the queue under the cursor."""
         return "" if self.queue is None else self.queue.now.target
 
     def paint(self, scene: Scene) -> None:
-        queues = sorted(scene.view.hints.items(), key=lambda one: [*map(natural_order, one[0])])
-        self._queues = {" ".join(names): it for names, it in queues if scene.matches(*names)}
-        trend = widths_of(COLUMNS, self.table.size.width)[-1]
-        rows = [_row(scene, key, queue, trend) for key, queue in self._queues.items()]
+        queues = sorted(scene.view.hints.items(), key=lambda item: [*map(natural_order, item[0])])
+        self._queues = {" ".join(names): queue for names, queue in queues if scene.matches(*names)}
+        trend_width = widths_of(COLUMNS, self.table.size.width)[-1]
+        rows = [_row(scene, key, queue, trend_width) for key, queue in self._queues.items()]
         self.table.show(COLUMNS, rows, scene.why_empty("no pending hints"))
 
     def action_push(self) -> None:
@@ -75,35 +75,35 @@ class HintsPage(Page):
             self.host.act("handoff", queue.holder)
 
     def menu(self, scene: Scene) -> Menu | None:
-        """What can be done with the queue, and with its target."""
+        """Return a menu with the actions for the selected queue and its target node."""
         queue = self.queue
         if queue is None:
-            # Before there is a queue, one may want to hold what will come.
+            # The user may want to pause delivery before any hints exist.
             return Menu("hints", ["No hints are pending."], [_HOLD, _RELEASE])
         count, target = queue.now.count, queue.now.target
-        told = f"{queue.holder} has {counted(count, 'pending hint')} for {target}."
+        summary = f"{queue.holder} has {counted(count, 'pending hint')} for {target}."
         choices = [Choice("f", "deliver hints now", "push"), _RELEASE if queue.now.held else _HOLD]
         if target in scene.view.nodes:
             choices += node_choices(scene, target)
-        return Menu(f"hints for {target}", [told], choices)
+        return Menu(f"hints for {target}", [summary], choices)
 
 
 def _row(scene: Scene, key: str, queue: HintQueueView, trend: int) -> Row:
-    """`trend`: the width of the last column."""
-    now, since_ms = queue.now, max(0, scene.now_ms - queue.at_ms)
-    if not now.count:
+    """Build the row for a queue. `trend_width` is the width of the sparkline column."""
+    latest, since_ms = queue.now, max(0, scene.now_ms - queue.at_ms)
+    if not latest.count:
         peak_ms, peak = queue.peak
-        told = f"{peak.count} in {age_text(queue.at_ms - peak_ms)}"
-        others = (Cell(text, DIM) for text in ("0", "-", age_text(since_ms), "-", "-", told))
-        names = (Cell(queue.holder, DIM), Cell(now.target, DIM))
-        # Hints can also be given up.
+        summary = f"{peak.count} in {age_text(queue.at_ms - peak_ms)}"
+        others = (Cell(text, DIM) for text in ("0", "-", age_text(since_ms), "-", "-", summary))
+        names = (Cell(queue.holder, DIM), Cell(latest.target, DIM))
+        # A queue can also become empty because its hints were dropped.
         is_delivered = any(
             event.kind == "hint_delivered" and event.at_ms >= peak_ms and event.node == queue.holder
             for event in scene.view.events
-            if event.fields.get("target") == now.target and not event.fields.get("queued")
+            if event.fields.get("target") == latest.target and not event.fields.get("queued")
         )
         return Row(key, (*names, Cell("delivered" if is_delivered else "empty", OK), *others))
-    condition = _condition_of(scene, now.target)
+    condition = _condition_of(scene, latest.target)
     state = Cell(state_text(condition), style_of(condition))
     drained, eta_s = queue.drained_per_s, queue.eta_s
     counts = [row.count for _, row in queue.told]
@@ -111,11 +111,11 @@ def _row(scene: Scene, key: str, queue: HintQueueView, trend: int) -> Row:
         key,
         (
             Cell(queue.holder, "bold"),
-            Cell(now.target, "bold"),
-            Cell("held", f"bold {WARN}") if now.held else state,
-            Cell(count_text(now.count), WARN),
-            Cell(bytes_text(now.bytes)),
-            Cell(age_text(now.oldest_ms + since_ms)),  # it also grows between two answers
+            Cell(latest.target, "bold"),
+            Cell("held", f"bold {WARN}") if latest.held else state,
+            Cell(count_text(latest.count), WARN),
+            Cell(bytes_text(latest.bytes)),
+            Cell(age_text(latest.oldest_ms + since_ms)),  # hints keep aging between polls
             Cell(f"{drained:.1f}" if drained else "-", OK if drained else DIM),
             Cell("-" if eta_s is None else age_text(round(eta_s * 1000))),
             Cell(sparkline(counts, trend), WARN),
@@ -124,7 +124,7 @@ def _row(scene: Scene, key: str, queue: HintQueueView, trend: int) -> Row:
 
 
 def _condition_of(scene: Scene, target: str) -> Condition:
-    """The condition of a node, or the common one of a data center's nodes (`@b`)."""
+    """Return the condition of a node, or the one shared by a data center's nodes (`@b`)."""
     names = scene.view.centers.get(target[1:], ()) if target.startswith("@") else [target]
-    there = {scene.conditions.get(name, Condition.UNKNOWN) for name in names}
-    return there.pop() if len(there) == 1 else Condition.UNKNOWN
+    conditions = {scene.conditions.get(name, Condition.UNKNOWN) for name in names}
+    return conditions.pop() if len(conditions) == 1 else Condition.UNKNOWN

@@ -1,4 +1,4 @@
-"""The load of all nodes: operations a second and their latency, over the last minutes."""
+"""The load page, which shows throughput and latency over the last few minutes."""
 
 from __future__ import annotations
 
@@ -39,46 +39,46 @@ TOTAL, FAULTS = "total", "faults"
 
 
 def load_rows(scene: Scene, trend: int) -> list[Row]:
-    """The times of disturbance, all nodes together, and each node."""
+    """Return the fault indicator row, the cluster total and a row for each node."""
     history = {name: node.load for name, node in scene.view.nodes.items()}
-    all_steps = steps_of(list(history.values()), scene.now_ms, trend)
-    rows = [_band(all_steps)]
-    rows.append(_row(scene, TOTAL, Cell(""), list(history.values()), all_steps))
-    for name, place in scene.places.items():
+    all_buckets = steps_of(list(history.values()), scene.now_ms, trend)
+    rows = [_band(all_buckets)]
+    rows.append(_row(scene, TOTAL, Cell(""), list(history.values()), all_buckets))
+    for name, index in scene.places.items():
         if scene.matches(name):
             samples = [history[name]]
-            steps = steps_of(samples, scene.now_ms, trend)
-            sign = Cell(sign_of_node(place), color_of_node(place))
-            rows.append(_row(scene, name, sign, samples, steps))
+            buckets = steps_of(samples, scene.now_ms, trend)
+            symbol = Cell(sign_of_node(index), color_of_node(index))
+            rows.append(_row(scene, name, symbol, samples, buckets))
     return rows
 
 
 def _band(steps: list[Step]) -> Row:
-    """Marks the steps with an active fault, or with a node that was away."""
+    """Return a row that marks the buckets in which a fault was active or a node was down."""
     marks = "".join(
-        FULL if one.is_disturbed else " " if one.rate is None else EMPTY for one in steps
+        FULL if bucket.is_disturbed else " " if bucket.rate is None else EMPTY for bucket in steps
     )
     blank = Cell("")
-    band = Cell(marks, WARN if any(one.is_disturbed for one in steps) else DIM)
+    band = Cell(marks, WARN if any(bucket.is_disturbed for bucket in steps) else DIM)
     return Row(FAULTS, (blank, Cell(FAULTS, DIM), blank, band, blank, blank, blank, band))
 
 
 def _row(
     scene: Scene, name: str, sign: Cell, nodes: list[tuple[LoadSample, ...]], steps: list[Step]
 ) -> Row:
-    figures = recent_figures(nodes, scene.now_ms)
+    summary = recent_figures(nodes, scene.now_ms)
     width = len(steps)
     return Row(
         name,
         (
             sign,
             Cell(name, "bold"),
-            Cell(f"{figures.operations_per_s:.0f}"),
-            Cell(sparkline([one.rate for one in steps], width), OK),
-            Cell(_latency_text(figures.p50_ms)),
-            Cell(_latency_text(figures.p99_ms)),
-            Cell(str(figures.failed), BAD if figures.failed else PLAIN),
-            Cell(sparkline([one.slowest_ms for one in steps], width), color_of_node(0)),
+            Cell(f"{summary.operations_per_s:.0f}"),
+            Cell(sparkline([bucket.rate for bucket in steps], width), OK),
+            Cell(_latency_text(summary.p50_ms)),
+            Cell(_latency_text(summary.p99_ms)),
+            Cell(str(summary.failed), BAD if summary.failed else PLAIN),
+            Cell(sparkline([bucket.slowest_ms for bucket in steps], width), color_of_node(0)),
         ),
     )
 
@@ -88,7 +88,7 @@ def _latency_text(milliseconds: float | None) -> str:
 
 
 class LoadPage(Page):
-    """The eighth page."""
+    """The page that shows load per node and for the entire cluster."""
 
     NAME = "load"
     SUMMARY = "throughput, latency and faults over time"
@@ -107,10 +107,10 @@ class LoadPage(Page):
         return "" if key in (TOTAL, FAULTS) else key
 
     def paint(self, scene: Scene) -> None:
-        trend = widths_of(COLUMNS, self.table.size.width)[-1]
-        rows = load_rows(scene, trend) if scene.view.nodes else []
+        trend_width = widths_of(COLUMNS, self.table.size.width)[-1]
+        rows = load_rows(scene, trend_width) if scene.view.nodes else []
         self.table.show(COLUMNS, rows, "no nodes have responded yet")
-        self.table.border_title = f"load by node (trends cover the last {span_text(trend)})"
+        self.table.border_title = f"load by node (trends cover the last {span_text(trend_width)})"
         chart = self.query_one("#load-chart", TextPane)
         history = [node.load for node in scene.view.nodes.values()]
         chart.show(*chart_lines(scene, history, *chart.size))

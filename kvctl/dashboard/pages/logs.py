@@ -1,4 +1,4 @@
-"""The logs of all nodes, merged by time, or of one node."""
+"""The logs page, which shows one node's log or all logs merged by time."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 COLUMNS = (Column("TIME", 12), Column("NODE", 7), Column("MESSAGE", 20, most=REST))
 _SEVERITIES = {"DEBUG": 0, "INFO": 0, "WARNING": 1, "ERROR": 2, "CRITICAL": 2}
 _STYLES = (PLAIN, WARN, BAD)
-"""By severity."""
+"""The style of each severity."""
 _AT_LEAST = ("", "warnings and errors", "errors")
-"""The names of the filters, by minimum severity."""
+"""The filter's label for each minimum severity."""
 
 
 class LogsPage(Page):
-    """The seventh page."""
+    """The page that tails the nodes' logs."""
 
     NAME = "logs"
     SUMMARY = "node logs, merged by time"
@@ -54,7 +54,7 @@ class LogsPage(Page):
         self._lines: deque[LogLine] = deque(maxlen=LOG_LINES_MAX)
         self._chosen = ""
         self._at_least = 0
-        """How severe a line has to be."""
+        """The lowest severity that is displayed."""
         self._names: tuple[str, ...] = ()
         self._shown: tuple[object, ...] = ()
         self._texts: dict[str, str] = {}
@@ -64,7 +64,7 @@ class LogsPage(Page):
         yield panel("log", TailTable(id="log-lines"))
         yield WrappedText(id="log-line")
 
-    # ------------------------------------------------------------ reading
+    # ------------------------------------------------------------ lookup and selection
 
     def lookup(self, view: ClusterView) -> Lookup | None:
         return lambda reader: reader.new_log_lines()
@@ -81,42 +81,42 @@ class LogsPage(Page):
 
     @property
     def choosing_table(self) -> FixedTable | None:
-        """None if a single node is chosen."""
+        """The log table, or None if the page is restricted to one node."""
         return None if self._chosen else self.table
 
     @property
     def selected_node(self) -> str:
-        """The chosen node, or that of the line under the cursor."""
+        """The node that the page is restricted to, or else the node of the selected line."""
         return self._chosen or self.table.cursor_key.partition(" ")[0]
 
     def show_node(self, name: str) -> None:
         self._chosen = name
 
     def menu(self, scene: Scene) -> Menu | None:
-        """The whole line."""
+        """Return a menu that shows the selected line in full."""
         key = self.table.cursor_key
         if key not in self._texts:
             return None
         return Menu(f"log entry from {key.partition(' ')[0]}", [self._texts[key]])
 
     def action_choose(self, by: int) -> None:
-        """Show the log of another node, or of all."""
+        """Cycle between all logs and each node's log."""
         choices = ("", *self._names)
-        place = choices.index(self._chosen) if self._chosen in choices else 0
-        self._chosen = choices[(place + by) % len(choices)]
+        index = choices.index(self._chosen) if self._chosen in choices else 0
+        self._chosen = choices[(index + by) % len(choices)]
 
     def action_choose_severity(self) -> None:
-        """Raise the minimum severity; after the highest one, show everything."""
+        """Raise the minimum severity, wrapping around to show everything."""
         self._at_least = (self._at_least + 1) % len(_AT_LEAST)
 
-    # ------------------------------------------------------------ showing
+    # ------------------------------------------------------------ display
 
     def paint(self, scene: Scene) -> None:
         self._names = tuple(scene.view.nodes)
         newest = self._lines[-1] if self._lines else None
-        shown = (self._names, self._chosen, self._at_least, scene.filter, newest)
-        if shown != self._shown:
-            self._shown = shown
+        inputs = (self._names, self._chosen, self._at_least, scene.filter, newest)
+        if inputs != self._shown:
+            self._shown = inputs
             lines = list(self._passing(scene))
             self._texts = {_key(line): line.text for line, _ in lines}
             self.table.show(
@@ -131,14 +131,16 @@ class LogsPage(Page):
         self.query_one("#log-line", WrappedText).show(self._texts.get(self.table.cursor_key, ""))
 
     def _passing(self, scene: Scene) -> Iterator[tuple[LogLine, int]]:
-        """The lines to show, with their severity: that of the node's line before, if one goes on
-        with it."""
+        """Yield the lines that pass the filters, with their severity.
+
+        A continuation line inherits the severity of the same node's previous line.
+        """
         latest: dict[str, int] = {}
         for line in self._lines:
-            word = _said(line).partition(" ")[0]
-            severity = latest[line.node] = _SEVERITIES.get(word, latest.get(line.node, 0))
-            is_chosen = not self._chosen or line.node == self._chosen
-            if is_chosen and severity >= self._at_least and scene.matches(line.text):
+            level = _said(line).partition(" ")[0]
+            severity = latest[line.node] = _SEVERITIES.get(level, latest.get(line.node, 0))
+            is_selected = not self._chosen or line.node == self._chosen
+            if is_selected and severity >= self._at_least and scene.matches(line.text):
                 yield line, severity
 
     def _choices(self) -> Text:
@@ -155,13 +157,13 @@ def _key(line: LogLine) -> str:
 
 
 def _said(line: LogLine) -> str:
-    """A line without its stamp."""
+    """Return the line's text without its leading timestamp."""
     is_stamped = line.text.startswith(line.at) and bool(line.at)
     return line.text[STAMP_LENGTH + 1 :] if is_stamped else line.text
 
 
 def _time_of(line: LogLine) -> str:
-    """As the timeline shows it; "" without a stamp. The file has it in UTC."""
+    """Convert the line's UTC timestamp to local time, as in the timeline, or return ""."""
     try:
         return clock_time(round(datetime.fromisoformat(line.at).timestamp() * 1000))
     except ValueError:

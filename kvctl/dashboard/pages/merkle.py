@@ -1,4 +1,4 @@
-"""Merkle trees: the progress of each comparison, and a tree to descend by hand."""
+"""The Merkle page, which shows anti-entropy progress and a browsable Merkle tree."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ PAIR_COLUMNS = (
     Column("LAST REPAIR", 15, spare=True),
 )
 LEVELS = {"root": "root", "group": "group", "partition": "range", "leaf": "leaf", "keys": "keys"}
-"""The levels of a comparison from the top down, with names of at most five characters."""
+"""The levels of an exchange from the top down, with labels of at most five characters."""
 _STYLES = {
     "equal": OK,
     "repaired": OK,
@@ -62,20 +62,24 @@ _COARSE_MS = 10_000
 
 
 def latest_comparison(view: ClusterView, pair: Pair) -> ComparisonRow | None:
-    """The running or latest comparison of a pair, whichever of the two nodes began it."""
-    known = [view.merkle[key] for key in (pair, pair[::-1]) if key in view.merkle]
-    return max(known, key=lambda one: (not one.finished, one.last_success_ms or 0), default=None)
+    """Return the pair's running or most recent exchange, whichever node started it."""
+    exchanges = [view.merkle[key] for key in (pair, pair[::-1]) if key in view.merkle]
+    return max(
+        exchanges,
+        key=lambda exchange: (not exchange.finished, exchange.last_success_ms or 0),
+        default=None,
+    )
 
 
 def differs(seen: ComparisonRow | None) -> bool:
-    """Whether a known difference is not repaired yet."""
+    """Return True if the exchange was interrupted or left differences unrepaired."""
     return seen is not None and (
         seen.state in ("different", "interrupted") or seen.keys_differing > seen.keys_repaired
     )
 
 
 def last_repairs(events: Iterable[NodeEvent]) -> dict[Pair, NodeEvent]:
-    """The last event about merged keys for each pair, in both orders of its nodes."""
+    """Return each pair's last `keys_repaired` event, keyed by the pair in both orders."""
     repairs = {}
     for event in events:
         peer = event.fields.get("peer")
@@ -85,56 +89,60 @@ def last_repairs(events: Iterable[NodeEvent]) -> dict[Pair, NodeEvent]:
 
 
 def _progress(seen: ComparisonRow) -> Cell:
-    """A bar and the level of a running comparison. The second half of the bar is the repair."""
+    """Return a progress bar and the current level. The second half of the bar is the repair."""
     if seen.finished or not seen.level:
         return Cell(seen.level, DIM)
-    share, word = 0.5 + seen.keys_repaired / max(1, seen.keys_differing) / 2, "sync"
+    fraction, label = 0.5 + seen.keys_repaired / max(1, seen.keys_differing) / 2, "sync"
     if seen.level in LEVELS:
-        share, word = (list(LEVELS).index(seen.level) + 1) / len(LEVELS) / 2, LEVELS[seen.level]
-    done = min(5, round(5 * share))
-    return Cell(FULL * done + EMPTY * (5 - done) + f" {word}", WARN)
+        fraction, label = (list(LEVELS).index(seen.level) + 1) / len(LEVELS) / 2, LEVELS[seen.level]
+    done = min(5, round(5 * fraction))
+    return Cell(FULL * done + EMPTY * (5 - done) + f" {label}", WARN)
 
 
 def pair_row(scene: Scene, pair: Pair, shared: int, repair: NodeEvent | None) -> Row:
-    """A pair, its latest comparison and its last `repair`."""
+    """Build the row for a pair from its latest exchange and its last `repair` event."""
     key, name = " ".join(pair), Cell("-".join(pair), "bold")
-    seen = latest_comparison(scene.view, pair)
-    if seen is None:
+    exchange = latest_comparison(scene.view, pair)
+    if exchange is None:
         blank = (Cell("-", DIM),) * 7
         return Row(key, (name, Cell("not run", DIM), Cell(""), Cell(str(shared), DIM), *blank))
-    differs = WARN if seen.keys_differing > seen.keys_repaired else PLAIN
-    last = "-" if seen.last_success_ms is None else _coarse_age(seen.last_success_ms, scene.now_ms)
-    merged = "-"
+    diff_style = WARN if exchange.keys_differing > exchange.keys_repaired else PLAIN
+    last_success = (
+        "-"
+        if exchange.last_success_ms is None
+        else _coarse_age(exchange.last_success_ms, scene.now_ms)
+    )
+    last_repair = "-"
     if repair is not None:
         age = _coarse_age(repair.at_ms, scene.now_ms)
         count = repair.fields.get("count")
-        merged = f"{count} key{'' if count == 1 else 's'}, {age}"
+        last_repair = f"{count} key{'' if count == 1 else 's'}, {age}"
     cells = (
         name,
-        Cell(seen.state, _STYLES.get(seen.state, PLAIN)),
-        _progress(seen),
-        Cell(str(seen.partitions)),
-        Cell(count_text(seen.leaves_differing), differs),
-        Cell(count_text(seen.keys_differing), differs),
-        Cell(count_text(seen.keys_repaired), OK if seen.keys_repaired else PLAIN),
-        Cell(bytes_text(seen.bytes)),
-        Cell(bytes_text(max(0, seen.full_copy_bytes - seen.bytes)), OK),
-        Cell(last, DIM),
-        Cell(merged, DIM if repair is None else OK),
+        Cell(exchange.state, _STYLES.get(exchange.state, PLAIN)),
+        _progress(exchange),
+        Cell(str(exchange.partitions)),
+        Cell(count_text(exchange.leaves_differing), diff_style),
+        Cell(count_text(exchange.keys_differing), diff_style),
+        Cell(count_text(exchange.keys_repaired), OK if exchange.keys_repaired else PLAIN),
+        Cell(bytes_text(exchange.bytes)),
+        Cell(bytes_text(max(0, exchange.full_copy_bytes - exchange.bytes)), OK),
+        Cell(last_success, DIM),
+        Cell(last_repair, DIM if repair is None else OK),
     )
     return Row(key, cells)
 
 
 @lru_cache(maxsize=1)
 def shared_partitions(ring: PartitionMap) -> Mapping[Pair, int]:
-    """Number of partitions that both nodes of a pair own, in both orders of its nodes."""
+    """Count the ranges that each pair of nodes shares, keyed by the pair in both orders."""
     return Counter(pair for owners in ring.owners for pair in permutations(owners, 2))
 
 
 def _coarse_age(since_ms: int, now_ms: int) -> str:
-    """An age in steps of ten seconds, which change with the clock.
+    """Format an age in ten-second steps that are aligned with the wall clock.
 
-    So the ages of all pairs change together, and do not repaint the screen every second.
+    The ages of all pairs then change together, instead of forcing a repaint every second.
     """
     if now_ms - since_ms < _COARSE_MS:
         return f"<{_COARSE_MS // 1000}s"
@@ -144,11 +152,11 @@ def _coarse_age(since_ms: int, now_ms: int) -> str:
 
 _DIGITS_SHOWN = 10
 AGAIN_AFTER_MS = 5_000
-"""Time between lookups while nothing suggests that the tree has changed."""
+"""The interval between lookups while there is no sign that the tree has changed."""
 
 
 class MerklePage(Page):
-    """The fifth page."""
+    """The page that lists node pairs and compares the selected pair's Merkle trees."""
 
     NAME = "merkle"
     SUMMARY = "anti-entropy status and Merkle trees"
@@ -177,8 +185,8 @@ class MerklePage(Page):
     @property
     def pair(self) -> Pair | None:
         """The pair under the cursor."""
-        one, _, other = self.table.cursor_key.partition(" ")
-        return (one, other) if other else None
+        first, _, second = self.table.cursor_key.partition(" ")
+        return (first, second) if second else None
 
     @property
     def selected_node(self) -> str:
@@ -189,11 +197,11 @@ class MerklePage(Page):
         self.table.has_strayed = False
         self.table.move_to(" ".join(name for name in self.host.view.nodes if name in (one, other)))
 
-    # ------------------------------------------------------------ the tree
+    # ------------------------------------------------------------ tree navigation
 
     @property
     def place(self) -> TreePosition | None:
-        """The current position in the tree; for another pair, its root."""
+        """The current position in the tree, which resets to the root when the pair changes."""
         if self.pair is None:
             return None
         if self._place is None or self._place.pair != self.pair:
@@ -202,27 +210,27 @@ class MerklePage(Page):
 
     @property
     def seen(self) -> LevelSeen | None:
-        """The answers about this position; None until they come."""
-        place = self.place
-        return self._seen if self._seen is not None and self._seen.place == place else None
+        """Both nodes' hashes or keys at the current position, or None until they are fetched."""
+        position = self.place
+        return self._seen if self._seen is not None and self._seen.place == position else None
 
     def _go(self, place: TreePosition) -> None:
         self._place = place
         self.host.look_now()
 
     def lookup(self, view: ClusterView) -> Lookup | None:
-        """Look up the current position, at once if it may have changed."""
-        place = self.place
-        if place is None:
+        """Fetch the current position periodically, or right away if it may have changed."""
+        position = self.place
+        if position is None:
             return None
-        keys = [view.nodes[name].said.keys for name in place.pair if name in view.nodes]
-        signs = (place, *keys, latest_comparison(view, place.pair))
-        if not self.is_due(signs, view.at_ms, AGAIN_AFTER_MS):
+        key_counts = [view.nodes[name].said.keys for name in position.pair if name in view.nodes]
+        fingerprint = (position, *key_counts, latest_comparison(view, position.pair))
+        if not self.is_due(fingerprint, view.at_ms, AGAIN_AFTER_MS):
             return None
-        return lambda reader: with_leaf(reader.merkle_level(place), reader.merkle_level)
+        return lambda reader: with_leaf(reader.merkle_level(position), reader.merkle_level)
 
     def take(self, answer: object) -> None:
-        """Show the answer, if the position is still the same."""
+        """Display the result, unless the user has moved to another position."""
         assert isinstance(answer, LevelSeen)
         if answer.place == self._place and answer != self._seen:
             self._seen = answer
@@ -233,37 +241,39 @@ class MerklePage(Page):
         self.look_again()
 
     def explanations(self, scene: Scene) -> Iterator[Explanation | None]:
-        """How this pair finds what differs."""
+        """Explain first how the selected pair finds differing keys."""
         if self.pair is not None and scene.view.ring is not None:
             repair = last_repairs(scene.view.events).get(self.pair)
             yield explain_comparison(self.pair, scene.view.ring, self.seen, repair)
         yield from super().explanations(scene)
 
     def action_descend(self) -> None:
-        """Go into the tree, or into the child under the cursor."""
+        """Focus the tree, or descend into the child under the cursor."""
         tree = self.query_one("#tree", FixedTable)
-        place = self.place
-        if place is None:
+        position = self.place
+        if position is None:
             return
         if not tree.has_focus:
             tree.focus()
             return
-        below = place.entered(int(tree.cursor_key)) if tree.cursor_key.isdecimal() else None
+        below = position.entered(int(tree.cursor_key)) if tree.cursor_key.isdecimal() else None
         if below is not None:
             self._go(below)
 
     def action_ascend(self) -> None:
-        """Go one level up, or back to the pairs."""
-        place = self.place
-        above = None if place is None else place.left()
-        if place is None or above is None:
+        """Go up one level, or return to the list of pairs from the root."""
+        position = self.place
+        above = None if position is None else position.left()
+        if position is None or above is None:
             self.table.focus()
             return
         self._go(above)
-        self.query_one("#tree", FixedTable).move_to(str(place.parent))  # the child that was left
+        self.query_one("#tree", FixedTable).move_to(
+            str(position.parent)
+        )  # select the previous subtree
 
     def step_back(self) -> bool:
-        """Go one level up."""
+        """Go up one level, unless the root is shown."""
         is_below = self.place is not None and self.place.left() is not None
         if is_below:
             self.action_ascend()
@@ -272,16 +282,16 @@ class MerklePage(Page):
     # ------------------------------------------------------------ actions
 
     def action_compare(self) -> None:
-        """Compare the pair, without repairs."""
+        """Compare the pair's Merkle trees without repairing them."""
         if self.pair is not None:
             self.host.act("merkle", *self.pair)
 
     def action_repair(self) -> None:
-        """Repair the first node of the pair with all others."""
+        """Repair the pair's first node against all of its peers."""
         if self.pair is not None:
             self.host.act("repair", self.pair[0])
 
-    # ------------------------------------------------------------ showing
+    # ------------------------------------------------------------ display
 
     def paint(self, scene: Scene) -> None:
         shared = {} if scene.view.ring is None else shared_partitions(scene.view.ring)
@@ -292,13 +302,13 @@ class MerklePage(Page):
             if scene.matches(*pair)
         ]
         self.table.show(PAIR_COLUMNS, rows, scene.why_empty("no node pairs to compare"))
-        seen = self.seen
-        self.query_one("#tree-path", TextPane).show(*self._path_lines(scene, seen))
+        diff = self.seen
+        self.query_one("#tree-path", TextPane).show(*self._path_lines(scene, diff))
         tree = self.query_one("#tree", FixedTable)
-        tree.show(_tree_columns(self.place), [] if seen is None else _tree_rows(seen))
+        tree.show(_tree_columns(self.place), [] if diff is None else _tree_rows(diff))
 
     def _pairs(self, scene: Scene, shared: Mapping[Pair, int]) -> list[Pair]:
-        """Pairs that share partitions, those that differ first."""
+        """Return the pairs that share ranges, listing those with differences first."""
         pairs = [
             pair
             for pair in combinations(scene.view.nodes, 2)
@@ -307,14 +317,14 @@ class MerklePage(Page):
         return sorted(pairs, key=lambda pair: not differs(latest_comparison(scene.view, pair)))
 
     def _path_lines(self, scene: Scene, seen: LevelSeen | None) -> list[Text]:
-        """The path, and a sign for each child that shows whether it differs."""
-        place = self.place
-        if place is None:
+        """Return the path from the root, and a strip that marks the children that differ."""
+        position = self.place
+        if position is None:
             return []
         arrow = f" {ARROW} "
         text, below = Text(), Text()
-        text.append(f"{place.pair[0]} and {place.pair[1]}: ", DIM)
-        text.append(arrow.join(place.path), "bold")
+        text.append(f"{position.pair[0]} and {position.pair[1]}: ", DIM)
+        text.append(arrow.join(position.path), "bold")
         if seen is None:
             is_replay = scene.kind is FeedKind.REPLAY
             below.append("Merkle trees are not recorded" if is_replay else "loading...", DIM)
@@ -330,17 +340,17 @@ class MerklePage(Page):
 
 
 def _tree_columns(place: TreePosition | None) -> tuple[Column, ...]:
-    what, told, most = "SUBTREE", "HASH", 0
+    name_title, value_title, max_width = "SUBTREE", "HASH", 0
     if place is not None and place.level is Level.KEYS:
-        what, told, most = "KEY", "CLOCK", REST
+        name_title, value_title, max_width = "KEY", "CLOCK", REST
     nodes = ("", "") if place is None else place.pair
-    both = (Column(f"{told} ON {node}", 16, most=most) for node in nodes)
-    return (Column(what, 24), Column("STATE", 8), *both)
+    node_columns = (Column(f"{value_title} ON {node}", 16, most=max_width) for node in nodes)
+    return (Column(name_title, 24), Column("STATE", 8), *node_columns)
 
 
 def _tree_rows(seen: LevelSeen) -> list[Row]:
     if seen.place.level is Level.KEYS:
-        return [_key_row(one) for one in seen.keys]
+        return [_key_row(key) for key in seen.keys]
     return [_child_row(seen.place.level, child) for child in seen.children]
 
 
@@ -356,8 +366,10 @@ def _key_row(seen: KeySeen) -> Row:
     return _row(f"key {seen.key}", seen.key, "equal" if seen.is_equal else "", *clocks)
 
 
-def _row(key: str, name: str, equal: str, *both: Cell) -> Row:
-    """What `both` nodes have; all grey if it is `equal`, which is then said."""
+def _row(key: str, name: str, equal: str, *cells: Cell) -> Row:
+    """Build a row with a cell per node. A non-empty `equal_label` dims the row and is its state."""
     if equal:
-        return Row(key, tuple(Cell(text, DIM) for text in (name, equal, *(it.text for it in both))))
-    return Row(key, (Cell(name, "bold"), Cell("differs", WARN), *both))
+        return Row(
+            key, tuple(Cell(text, DIM) for text in (name, equal, *(cell.text for cell in cells)))
+        )
+    return Row(key, (Cell(name, "bold"), Cell("differs", WARN), *cells))

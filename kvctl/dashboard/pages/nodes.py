@@ -1,4 +1,4 @@
-"""All nodes with their load, and one node in detail."""
+"""The nodes page, which lists all nodes with their load and shows one node in detail."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kvctl.dashboard.widgets.sorted_table import SortedTable
 
 
 class NodesPage(Page):
-    """The second page."""
+    """The page with the node table and the selected node's details."""
 
     NAME = "nodes"
     SUMMARY = "node status and details"

@@ -1,10 +1,10 @@
-"""The overview: the ring, the nodes, their beliefs about each other, and the last operations.
+"""The overview page: the ring, the nodes, the gossip matrix and recent requests.
 
     0.4s  put  user:7   n2 → n2✓ n5✓ n1·      n5 for n3   degraded   1.3ms
 
-Coordinators report the operations of all clients, or a sample if there are many. The mark after a
-replica says whether it answered in time for the quorum, was not waited for, or was away without a
-stand-in.
+Coordinators report the requests of all clients, or a sample under heavy load. The mark after a
+replica shows whether it counted toward the quorum, was contacted but not counted, or was
+unreachable with no fallback node.
 """
 
 from __future__ import annotations
@@ -68,21 +68,21 @@ _OUTCOME_STYLES = {"ok": "", "not found": DIM, "degraded": WARN, "conflict": WAR
 
 
 class Mark(NamedTuple):
-    """The role of a node in the operation or key that the ring shows."""
+    """A node's role in the request or key that the ring highlights."""
 
     sign: str
     style: str
     is_reached: bool = True
-    """Whether a line leads to it."""
+    """Whether a line is drawn to the node."""
 
 
 def operation_rows(scene: Scene) -> list[Row]:
-    """Newest first."""
+    """Return a row for each request that matches the filter, newest first."""
     rows = []
     for operation in reversed(scene.view.operations):
         if not scene.matches(operation.key, operation.coordinator, operation.outcome):
             continue
-        stand_ins = ", ".join(f"{node} for {owner}" for node, owner in operation.hinted.items())
+        fallbacks = ", ".join(f"{node} for {primary}" for node, primary in operation.hinted.items())
         rows.append(
             Row(
                 operation_key(operation),
@@ -91,7 +91,7 @@ def operation_rows(scene: Scene) -> list[Row]:
                     Cell(operation.op),
                     Cell(operation.key, "bold"),
                     Cell(replicas_text(operation)),
-                    Cell(stand_ins, WARN),
+                    Cell(fallbacks, WARN),
                     Cell(operation.outcome, _OUTCOME_STYLES.get(operation.outcome, BAD)),
                     Cell(milliseconds_text(operation.took_ms)),
                 ),
@@ -101,12 +101,12 @@ def operation_rows(scene: Scene) -> list[Row]:
 
 
 def operation_key(operation: OperationSeen) -> str:
-    """The key of its row."""
+    """Return the row key for a request."""
     return f"{operation.at_ms} {operation.coordinator} {operation.op} {operation.key}"
 
 
 def operation_lines(operation: OperationSeen) -> tuple[tuple[str, str], ...]:
-    """An operation in a few short lines, for the middle of the ring."""
+    """Summarize a request in a few short lines for the center of the ring."""
     lines = [(f"{operation.op} {clipped(operation.key, 12)}", "bold")]
     lines += [
         (clipped(f"{node} for {primary}"), WARN) for node, primary in operation.hinted.items()
@@ -115,7 +115,7 @@ def operation_lines(operation: OperationSeen) -> tuple[tuple[str, str], ...]:
 
 
 def operation_marks(operation: OperationSeen) -> dict[str, Mark]:
-    """Node → its role in an operation."""
+    """Map each node involved in a request to its mark."""
     marks = {node: Mark(UNANSWERED, DIM) for node in operation.asked}
     marks |= {node: Mark(ANSWERED, OK) for node in operation.answered}
     marks |= {
@@ -127,29 +127,29 @@ def operation_marks(operation: OperationSeen) -> dict[str, Mark]:
 
 
 def replicas_text(operation: OperationSeen) -> str:
-    """The coordinator, an arrow, and every replica with its mark."""
-    everyone = operation.asked or operation.answered
+    """Format the coordinator, an arrow, and each replica with its mark."""
+    contacted = operation.asked or operation.answered
     replicas = [
-        f"{node}{ANSWERED if node in operation.answered else UNANSWERED}" for node in everyone
+        f"{node}{ANSWERED if node in operation.answered else UNANSWERED}" for node in contacted
     ]
     replicas += [f"{node}{AWAY}" for node in operation.missing]
     return " ".join((operation.coordinator, ARROW, *replicas))
 
 
 def clipped(text: str, width: int = 20) -> str:
-    """The text cut to `width` cells, with an ellipsis."""
+    """Escape `text` and shorten it to `width` cells with an ellipsis."""
     return cut_middle(steady(text), width)
 
 
 NAME_WIDTH = 6
 AWAY_EXPLAINED_MAX = 2
-"""Nodes whose absence the help explains here."""
+"""The maximum number of node outages that this page's help explains."""
 OPERATION_AGE_MAX_MS = 60_000
-"""Older operations are not drawn: who was away then may be back."""
+"""The age after which a request is not drawn, because its nodes may have recovered since."""
 
 
 class OverviewPage(Page):
-    """The first page."""
+    """The page that the dashboard opens on."""
 
     NAME = "overview"
     SUMMARY = "ring, nodes, gossip and recent requests"
@@ -184,7 +184,7 @@ class OverviewPage(Page):
     def __init__(self) -> None:
         super().__init__()
         self.walked_key = ""
-        """The key whose owners are shown; "" shows the last operation."""
+        """The key whose replicas the ring shows, or "" to show the latest request."""
 
     def compose(self) -> ComposeResult:
         with Container(id="overview-top"):
@@ -197,35 +197,35 @@ class OverviewPage(Page):
 
     @property
     def table(self) -> FixedTable:
-        """The table of the nodes, or the matrix."""
+        """The gossip matrix if it has the focus, and otherwise the node table."""
         gossip = self.query_one("#gossip", FixedTable)
         return gossip if gossip.has_focus else self.query_one("#nodes", FixedTable)
 
     def explanations(self, scene: Scene) -> Iterator[Explanation | None]:
-        """Who is away, and what the quorum promises."""
-        away = [one for one in super().explanations(scene) if one is not None]
-        yield from away[:AWAY_EXPLAINED_MAX]
+        """Explain node outages, followed by the guarantees of the quorum settings."""
+        outages = [item for item in super().explanations(scene) if item is not None]
+        yield from outages[:AWAY_EXPLAINED_MAX]
         yield explain_quorum(scene.view.quorum)
 
     def menu(self, scene: Scene) -> Menu | None:
-        """An operation, or a node."""
+        """Return the menu for the selected request or node, depending on the focus."""
         operations = self.query_one("#operations", FixedTable)
         if not operations.has_focus:
             return super().menu(scene)
-        shown = {operation_key(one): one for one in scene.view.operations}
-        operation = shown.get(operations.cursor_key)
+        by_key = {operation_key(item): item for item in scene.view.operations}
+        operation = by_key.get(operations.cursor_key)
         return None if operation is None else operation_menu(operation, scene)
 
     def walk(self, key: str) -> None:
-        """Show the owners of a key from the next paint on; "" shows operations again."""
+        """Show the replicas of `key` from the next paint on. Pass "" to show requests again."""
         self.walked_key = key
         self.revision += 1
 
     def step_back(self) -> bool:
-        """Show operations again."""
-        is_walking = bool(self.walked_key)
+        """Stop showing the located key, and show requests again."""
+        was_locating = bool(self.walked_key)
         self.walk("")
-        return is_walking
+        return was_locating
 
     def paint(self, scene: Scene) -> None:
         nodes = self.query_one("#nodes", FixedTable)
@@ -244,48 +244,58 @@ class OverviewPage(Page):
             detail.paint(scene, nodes.cursor_key)
 
     def _picture(self, scene: Scene) -> RingPicture:
-        """The ring, and over it the way of a key or of the last operation."""
-        view, moves, quorum = scene.view, scene.moves, scene.view.quorum
+        """Return the ring, overlaid with the route of the located key or the latest request."""
+        view, rebalance, quorum = scene.view, scene.moves, scene.view.quorum
         if view.ring is None:
             return RingPicture()
-        moving = frozenset[int]() if moves is None else moves.partitions
-        centers = quorum.centers if isinstance(quorum, CenterQuorum) else ()
-        arcs, selected = arcs_of(view.ring, moving, centers), self.selected_node
+        moving = frozenset[int]() if rebalance is None else rebalance.partitions
+        dcs = quorum.centers if isinstance(quorum, CenterQuorum) else ()
+        arcs, selected = arcs_of(view.ring, moving, dcs), self.selected_node
         marks: Mapping[str, Mark] = {}
-        middle: tuple[tuple[str, str], ...] = ()
-        marked, origin, way = None, 0.0, ""
+        caption: tuple[tuple[str, str], ...] = ()
+        marked, origin, route = None, 0.0, ""
         last = view.operations[-1] if view.operations else None
         walk = walk_key(view, self.walked_key) if self.walked_key else None
         if walk is not None:
-            marks, middle, marked = _walk_marks(walk), _walk_lines(walk), walk.partition
+            marks, caption, marked = _walk_marks(walk), _walk_lines(walk), walk.partition
             origin = arcs.places[walk.partition]
-            way = " ".join(f"{name}{mark.sign}" for name, mark in marks.items())
+            route = " ".join(f"{name}{mark.sign}" for name, mark in marks.items())
         elif last is not None and scene.now_ms - last.at_ms <= OPERATION_AGE_MAX_MS:
-            marks, middle, marked = (
+            marks, caption, marked = (
                 operation_marks(last),
                 operation_lines(last),
                 last.partition,
             )
             origin = arcs.middles.get(last.coordinator, origin)
-            way = replicas_text(last)
+            route = replicas_text(last)
         lines = (
             Line(origin, arcs.middles[name], mark.style)
             for name, mark in marks.items()
             if mark.is_reached and name in arcs.middles
         )
-        inside = Inside(middle, _labels(scene, arcs.middles, marks, selected), tuple(lines))
+        overlay = Inside(caption, _labels(scene, arcs.middles, marks, selected), tuple(lines))
         return RingPicture(
-            arcs, scene.places, scene.in_signs, scene.health, moving, selected, marked, inside, way
+            arcs,
+            scene.places,
+            scene.in_signs,
+            scene.health,
+            moving,
+            selected,
+            marked,
+            overlay,
+            route,
         )
 
 
 def _labels(
     scene: Scene, arcs: Mapping[str, float], marks: Mapping[str, Mark], selected: str
 ) -> tuple[Label, ...]:
-    """The names of all nodes. Where there is no room for all, the first ones are shown: those with
-    a mark, then the selected node."""
+    """Return the node labels in priority order, because they may not all fit.
+
+    Marked nodes come first, followed by the selected node.
+    """
     labels = []
-    for name in sorted(arcs, key=lambda one: (one not in marks, one != selected)):
+    for name in sorted(arcs, key=lambda node: (node not in marks, node != selected)):
         mark = marks.get(name)
         style = color_of_node(scene.places.get(name, 0)) if mark is None else mark.style
         text = clipped(full_name(scene.view, name), NAME_WIDTH)
@@ -295,7 +305,7 @@ def _labels(
 
 
 def _walk_marks(walk: KeyWalk) -> dict[str, Mark]:
-    """Node → its number among those that would take a write, or a mark for owners that are away."""
+    """Number the nodes that would store a write, and mark the unreachable primaries."""
     marks = {}
     for number, slot in enumerate(walk.slots, 1):
         if slot.node is not None:
@@ -306,7 +316,7 @@ def _walk_marks(walk: KeyWalk) -> dict[str, Mark]:
 
 
 def _walk_lines(walk: KeyWalk) -> tuple[tuple[str, str], ...]:
-    """A key and its stand-ins, in a few short lines."""
+    """Summarize a key's range and fallback nodes in a few short lines."""
     lines = [(clipped(walk.key, 14), "bold"), (f"range {walk.partition}", DIM)]
     for slot in walk.slots:
         if slot.node is None:

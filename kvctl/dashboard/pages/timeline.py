@@ -1,4 +1,4 @@
-"""The timeline: the events of all nodes as a space-time diagram, a column for each node."""
+"""The timeline page, which shows all nodes' events as a space-time diagram."""
 
 from __future__ import annotations
 
@@ -48,11 +48,11 @@ _KINDS = {
     WARN: ("member_suspected", "peer_unreachable", "hint_stored", "sibling_created"),
     OK: ("member_alive", "peer_reachable", "member_refuted", "hint_delivered", "fault_lifted"),
 }
-"""Style → the kinds of events that have it, the worst first."""
+"""The event kinds that get each style, most severe first."""
 
 
 class TimelinePage(Page):
-    """The sixth page."""
+    """The page that lists events with one column per node."""
 
     NAME = "timeline"
     SUMMARY = "events as a space-time diagram"
@@ -71,14 +71,14 @@ class TimelinePage(Page):
         super().__init__()
         self._scene: Scene | None = None
         self._events: dict[str, list[NodeEvent]] = {}
-        """Row → its events; several if folded."""
+        """The events in each row, by row key. A folded row has several."""
         self._rows: dict[tuple[str, int], Row] = {}
-        """(first event, number of events) → its row: most stay as they are."""
+        """Cached rows by (first event, event count), since most rows never change."""
         self._is_folded = True
         self._columns: tuple[str, ...] = ()
-        """The nodes that have a column: the members, then those that left."""
+        """The nodes that have a column: current members, then former members."""
         self._shows: tuple[object, ...] = ()
-        """The inputs of the rows."""
+        """The inputs from which the current rows were built."""
         self._histories = Histories(())
 
     def compose(self) -> ComposeResult:
@@ -91,35 +91,34 @@ class TimelinePage(Page):
 
     @property
     def run(self) -> list[NodeEvent]:
-        """The events under the cursor."""
+        """The events in the row under the cursor."""
         return self._events.get(self.table.cursor_key, [])
 
     @property
     def event(self) -> NodeEvent | None:
-        """The last of them."""
+        """The last event in the row under the cursor."""
         return self.run[-1] if self.run else None
 
     @property
     def selected_node(self) -> str:
-        """The node that is away or back by this event; of another event, the one that recorded
-        it."""
+        """The subject of the selected liveness event, or else the node that reported the event."""
         return "" if self.event is None else member_of(self.event) or self.event.node
 
     def menu(self, scene: Scene) -> Menu | None:
-        """All events of the row, each in full."""
+        """Return a menu that shows every event of the selected row in full."""
         if not self.run:
             return None
-        lines = [f"{clock_time(one.at_ms)} {one.node} {told_by(one)}" for one in self.run]
+        lines = [f"{clock_time(event.at_ms)} {event.node} {told_by(event)}" for event in self.run]
         node = self.selected_node
         choices = node_choices(scene, node) if node in scene.view.nodes else ()
         return Menu(plain_words(self.run), lines, choices)
 
     def paint(self, scene: Scene) -> None:
         self._scene = scene
-        room = self.table.size.width
-        shows = (scene.view.events, scene.filter, room, self._is_folded)
-        if shows != self._shows:
-            self._shows = shows
+        width = self.table.size.width
+        inputs = (scene.view.events, scene.filter, width, self._is_folded)
+        if inputs != self._shows:
+            self._shows = inputs
             self._show_events(scene)
         self.query_one("#event", WrappedText).show(*self._detail_lines(scene), layout=False)
 
@@ -127,21 +126,21 @@ class TimelinePage(Page):
         events, table = in_causal_order(scene.view.events), self.table
         self._columns = with_column(scene.view.nodes, events)
         self._histories = Histories(events)
-        passing = [event for event in events if _passes(scene, event)]
-        news = [event for event in passing if not (self._is_folded and is_routine(event))]
-        runs = incidents(news) if self._is_folded else [[event] for event in news]
-        left_out = len(passing) - len(news)
+        matching = [event for event in events if _passes(scene, event)]
+        visible = [event for event in matching if not (self._is_folded and is_routine(event))]
+        groups = incidents(visible) if self._is_folded else [[event] for event in visible]
+        hidden = len(matching) - len(visible)
         table.border_title = (
-            f"events ({left_out} hidden; press f to show all)" if left_out else "events"
+            f"events ({hidden} hidden; press f to show all)" if hidden else "events"
         )
-        self._events = {_key(run[0]): run for run in runs[-EVENTS_SHOWN_MAX:]}
+        self._events = {_key(group[0]): group for group in groups[-EVENTS_SHOWN_MAX:]}
         width = _column_width(self._columns, table.size.width)
         columns = _columns(self._columns, width)
-        known = self._rows if columns == table.columns else {}
-        runs_by_row = {(key, len(run)): run for key, run in self._events.items()}
+        cached = self._rows if columns == table.columns else {}
+        groups_by_row = {(key, len(group)): group for key, group in self._events.items()}
         self._rows = {
-            row: known.get(row) or _row(scene, row[0], run, self._columns, width)
-            for row, run in runs_by_row.items()
+            row: cached.get(row) or _row(scene, row[0], group, self._columns, width)
+            for row, group in groups_by_row.items()
         }
         rows = tuple(self._rows.values())
         table.show(columns, rows, scene.why_empty("no events yet"))
@@ -150,25 +149,27 @@ class TimelinePage(Page):
         event = self.event
         if event is None:
             return []
-        head = Text(f"{clock_time(event.at_ms)} {event.node} {event.kind}", "bold")
-        head = Text.assemble(head, (f"  generation {event.generation}, event {event.seq}", DIM))
+        heading = Text(f"{clock_time(event.at_ms)} {event.node} {event.kind}", "bold")
+        heading = Text.assemble(
+            heading, (f"  generation {event.generation}, event {event.seq}", DIM)
+        )
         if not self.table.follows:
-            head.append("  paused (End to follow)", WARN)
+            heading.append("  paused (End to follow)", WARN)
         text = Text.assemble(("CLOCK ", DIM), clock_text(event.clock) or "unknown")
-        led_by = self._histories.causes_of(event) if own_count(event) else []
-        if led_by:
-            told = (f"{one.node} {one.kind} (event {one.seq})" for one in led_by)
-            text.append("  AFTER ", DIM).append(", ".join(told))
+        causes = self._histories.causes_of(event) if own_count(event) else []
+        if causes:
+            labels = (f"{cause.node} {cause.kind} (event {cause.seq})" for cause in causes)
+            text.append("  AFTER ", DIM).append(", ".join(labels))
         if scene.view.events_missed:
             text.append(f"  {counted(scene.view.events_missed, 'event')} not recorded", WARN)
-        return [head, text, Text(details_of(event.fields))]
+        return [heading, text, Text(details_of(event.fields))]
 
     def action_fold(self) -> None:
-        """Show all events one by one, or fold related ones and hide routine ones."""
+        """Toggle folding, which groups related events and hides routine ones."""
         self._is_folded = not self._is_folded
 
     def action_export(self) -> None:
-        """Write the events shown into three new files in the working directory."""
+        """Export the displayed events to the working directory as text, SVG and a ShiViz log."""
         if self._scene is None or not self._events:
             self.say("no events to export")
             return
@@ -176,7 +177,7 @@ class TimelinePage(Page):
             self.say("the web dashboard cannot save files")
             return
         nodes = self._columns
-        events = [event for run in self._events.values() for event in run]
+        events = [event for group in self._events.values() for event in group]
         colors = [_color_of(self._scene, name) for name in nodes]
         details = {key_of(event): details_of(event.fields) for event in events}
         texts = {
@@ -186,12 +187,14 @@ class TimelinePage(Page):
         }
         stem = f"kvctl-timeline-{self._scene.view.cluster}"
         try:
-            text, svg, log = (write_new_file(stem, suffix, it) for suffix, it in texts.items())
+            text, svg, log = (
+                write_new_file(stem, suffix, content) for suffix, content in texts.items()
+            )
         except HomeError as error:
             self.say(error.message, error.hint)
         else:
-            sentence = f"exported {counted(len(events), 'event')} to {text}, {svg} and {log}"
-            self.say(sentence, f"in ShiViz, parse the log with {SHIVIZ_PATTERN}")
+            message = f"exported {counted(len(events), 'event')} to {text}, {svg} and {log}"
+            self.say(message, f"in ShiViz, parse the log with {SHIVIZ_PATTERN}")
 
 
 def _key(event: NodeEvent) -> str:
@@ -205,40 +208,44 @@ def _passes(scene: Scene, event: NodeEvent) -> bool:
 
 
 def _column_width(nodes: tuple[str, ...], width: int) -> int:
-    """The width of the longest name, or less if the columns would take more than half, and leave
-    too little room for words."""
+    """Return the width of a node's column, which normally fits the longest name.
+
+    Columns shrink if they would take more than half the table and crowd out the descriptions.
+    """
     widest = max([3, *(width_of(steady(name)) + 1 for name in nodes)])
     room = max(width // 2, width - TIME_WIDTH - 3 - SCROLLBAR_WIDTH - WORDS_WIDTH_MIN)
     return max(1, min(widest + 1, room // max(1, len(nodes))))
 
 
 def _columns(nodes: tuple[str, ...], column_width: int) -> tuple[Column, ...]:
-    heads = diagram_head(column_heads(nodes, max(1, column_width - 1)), column_width)
-    diagram = Column(heads, max(4, column_width * len(nodes)))
+    header = diagram_head(column_heads(nodes, max(1, column_width - 1)), column_width)
+    diagram = Column(header, max(4, column_width * len(nodes)))
     return (Column("TIME", TIME_WIDTH), diagram, Column("EVENT", 10, most=REST))
 
 
 def _style_of(run: list[NodeEvent]) -> str:
-    """Good and bad events have a colour, of several the worst; routine events are dim."""
+    """Return the color of the group's most severe event, or the dim style for routine events."""
     if is_routine(run[-1]):
         return DIM
-    told = {event.kind for event in run}
-    return next((style for style, kinds in _KINDS.items() if told.intersection(kinds)), PLAIN)
+    present = {event.kind for event in run}
+    return next((style for style, kinds in _KINDS.items() if present.intersection(kinds)), PLAIN)
 
 
 def _color_of(scene: Scene, name: str) -> str:
-    """The colour of a node; those that left are dim."""
-    place = scene.places.get(name)
-    return DIM if place is None else color_of_node(place)
+    """Return a node's color, or the dim style for a former member."""
+    index = scene.places.get(name)
+    return DIM if index is None else color_of_node(index)
 
 
 def _row(
     scene: Scene, key: str, run: list[NodeEvent], nodes: tuple[str, ...], column_width: int
 ) -> Row:
     first = run[0]
-    teller = _color_of(scene, first.node)
+    link_color = _color_of(scene, first.node)
     parts = [
-        part for name in nodes for part in ((1, _color_of(scene, name)), (column_width - 1, teller))
+        part
+        for name in nodes
+        for part in ((1, _color_of(scene, name)), (column_width - 1, link_color))
     ]
     return Row(
         key,

@@ -1,5 +1,6 @@
-"""Ways in and out, other than the terminal.
+"""The dashboard in a web browser.
 
-* `web`: the dashboard in a browser, `web_server` what serves it, `browser_rules` whom it answers.
-* `cast`: a replay for asciinema. `exports`: files it writes.
+* `launch`: starts the server, and stops a tab's process when the server exits.
+* `server`: the HTTP server, built on `textual-serve`.
+* `origin_policy`: which requests are accepted, and what the page may load.
 """

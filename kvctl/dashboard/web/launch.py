@@ -1,7 +1,7 @@
-"""The dashboard in a browser, on this machine only.
+"""Startup and shutdown of the web dashboard, which is served only on the loopback interface.
 
-`textual-serve` starts a dashboard process for every browser tab, and sends its screen over a
-websocket. `browser_rules` says who may look. The dashboards are read-only by default.
+`textual-serve` starts a dashboard process for each browser tab and streams its screen over a
+WebSocket. `origin_policy` controls access. These dashboards are read-only by default.
 """
 
 from __future__ import annotations
@@ -23,30 +23,30 @@ STANDARD_INPUT = 0
 
 
 class WebServerError(KvctlError):
-    """The dashboard cannot be served."""
+    """The web dashboard could not be started."""
 
     kind = "web"
 
 
 def dashboard_command(*, cluster: str, replay: str | None, writable: bool, ascii_only: bool) -> str:
-    """The shell command for each browser tab."""
-    words = [sys.executable, "-P", "-m", "kvctl"]
+    """Return the shell command that the server runs for each browser tab."""
+    argv = [sys.executable, "-P", "-m", "kvctl"]
     if replay is None:
-        words += ["-c", cluster]
-    words.append("dashboard")
+        argv += ["-c", cluster]
+    argv.append("dashboard")
     if replay is not None:
-        words += ["--replay", replay]
+        argv += ["--replay", replay]
     elif not writable:
-        words.append("--read-only")
+        argv.append("--read-only")
     if ascii_only:
-        words.append("--ascii")
-    return shlex.join(words)
+        argv.append("--ascii")
+    return shlex.join(argv)
 
 
 def serve(command: str, *, port: int, title: str, tell: Callable[[str], None]) -> None:
-    """Serve until interrupted. `tell` is called with the address when it is ready.
+    """Serve until interrupted, passing `announce` a message with the URL once listening.
 
-    Raises `WebServerError` if `textual-serve` is not installed or the port is taken.
+    Raise `WebServerError` if `textual-serve` is not installed or the port is in use.
     """
     if find_spec("textual_serve") is None:
         raise WebServerError(
@@ -65,11 +65,11 @@ def serve(command: str, *, port: int, title: str, tell: Callable[[str], None]) -
 
 
 def end_without_server() -> None:
-    """End this process, which runs behind a browser tab, as soon as the server is gone.
+    """Make this browser tab's process exit as soon as the web server does.
 
-    A killed server cannot end its tabs. This waits in a thread of its own, because the dashboard
-    may be busy for long: with a burst of resizes, or with output that nobody takes any more. There
-    is nothing to tidy up, so SIGTERM ends it at once, too.
+    A killed server cannot stop its child processes. A separate thread watches for its exit, because
+    the event loop may be busy with a burst of resizes or blocked on output that is never read.
+    There is nothing to clean up, so SIGTERM is also set to end the process immediately.
     """
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     threading.Thread(target=_exit_without_server, name="server", daemon=True).start()
@@ -77,6 +77,6 @@ def end_without_server() -> None:
 
 def _exit_without_server() -> None:
     pipe = select.poll()
-    pipe.register(STANDARD_INPUT, 0)  # no event but that it is closed
+    pipe.register(STANDARD_INPUT, 0)  # wait only for a hangup
     pipe.poll()
     os._exit(0)

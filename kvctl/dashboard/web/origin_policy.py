@@ -1,11 +1,12 @@
-"""Which browsers the dashboard's server answers, and what its page may do.
+"""The web dashboard's access rules and content security policy.
 
-The server has no login, and browsers let any page open a websocket to this machine. So:
+The server has no authentication, and browsers allow any page to open a WebSocket to localhost. To
+compensate:
 
-* it binds only to 127.0.0.1;
-* it answers a request only if the Host is its own (against DNS rebinding), and the Origin, if there
-  is one, is its own page;
-* the page may load nothing from other servers, not even fonts, and no other page may frame it.
+* The server binds only to 127.0.0.1.
+* It accepts a request only if the Host header names the server, which prevents DNS rebinding, and
+  the Origin header, if present, is the server's own.
+* The page may not load anything from other servers, even fonts, and other pages may not frame it.
 """
 
 from __future__ import annotations
@@ -27,15 +28,15 @@ shown.fontSize = Math.min(shown.fontSize, Math.floor(innerWidth / 48));  // 80 l
 
 
 def is_own_request(host: str, origin: str | None, port: int) -> bool:
-    """Whether a request comes from a page of this server, or from the address bar."""
+    """Return True if a request comes from this server's own page or from the address bar."""
     hosts = {f"{HOST}:{port}", f"localhost:{port}"}
-    return host in hosts and (origin is None or origin in {f"http://{one}" for one in hosts})
+    return host in hosts and (origin is None or origin in {f"http://{name}" for name in hosts})
 
 
 def own_page(page: str, title: str) -> str:
-    """The page with a title and an icon, and without resources of other servers.
+    """Add a title and an icon to the HTML page, and remove its external stylesheets.
 
-    On a narrow screen, such as a phone's, the font is small enough for 80 columns.
+    An added script shrinks the font so that 80 columns fit on a narrow screen, such as a phone's.
     """
     head = f"<head><title>{escape(title)}</title>{_HEAD}"
     page = _OUTSIDE_STYLES.sub("", page).replace("<head>", head, 1)
@@ -43,11 +44,12 @@ def own_page(page: str, title: str) -> str:
 
 
 def headers_for(port: int) -> dict[str, str]:
-    """The HTTP headers that restrict the page."""
-    own = f"http://{HOST}:{port} http://localhost:{port}"
+    """Return the HTTP headers that restrict what the page can load and where it can be embedded."""
+    origins = f"http://{HOST}:{port} http://localhost:{port}"
     policy = (
-        f"default-src {own}; style-src {own} 'unsafe-inline'; script-src {own} 'unsafe-inline'; "
-        f"img-src {own} data:; connect-src {own} ws://{HOST}:{port} ws://localhost:{port}; "
+        f"default-src {origins}; style-src {origins} 'unsafe-inline'; "
+        f"script-src {origins} 'unsafe-inline'; "
+        f"img-src {origins} data:; connect-src {origins} ws://{HOST}:{port} ws://localhost:{port}; "
         "frame-ancestors 'none'"
     )
     return {

@@ -1,6 +1,6 @@
-"""The server of `kvctl dashboard --web`; `browser_rules` says whom it answers.
+"""The HTTP server for `kvctl dashboard --web`, which enforces `origin_policy`.
 
-It needs `textual-serve`, which is not installed everywhere.
+This module requires the optional `textual-serve` package.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class GuardedServer(Server):
-    """A server that checks requests."""
+    """A `textual-serve` server that rejects cross-origin requests."""
 
     def __init__(self, command: str, *, port: int, title: str) -> None:
-        # With `exec` no shell stands between the server and a dashboard.
+        # `exec` replaces the shell, so that the dashboard is a direct child of the server.
         super().__init__(f"exec {command}", host=HOST, port=port, title=title)
         self._headers = headers_for(port)
 
     async def on_startup(self, app: web.Application) -> None:
-        """Print nothing."""
+        """Suppress the base class's startup banner."""
 
     async def make_app(self) -> web.Application:
-        """The application, with the guard before it."""
+        """Create the web application with the origin check as middleware."""
         app: web.Application = await self._make_app()
         app.middlewares.append(self._guard)
         return app
@@ -55,8 +55,8 @@ def run_server(command: str, *, port: int, title: str, tell: Callable[[str], Non
         GuardedServer(command, port=port, title=title).make_app(),
         host=HOST,
         port=port,
-        # Called when it listens.
+        # aiohttp calls this once the server is listening.
         print=lambda *_: tell(f"serving {title} at http://{HOST}:{port} (press Ctrl+C to stop)"),
-        # Open tabs do not leave by themselves.
+        # Open tabs never disconnect on their own, so do not wait long for them.
         shutdown_timeout=SHUTDOWN_S,
     )

@@ -1,24 +1,26 @@
-"""Widgets for several pages.
+"""Widgets and formatting helpers for the dashboard's pages.
 
-* `tables`: tables.
-* `wrapped_text`: text.
-* `ring_pane`: the ring. `glyphs`: signs and colours. `old_terminals`: what they get.
-* `lines`: the lines around a page.
-* `key_names`: names of keys that can be clicked.
-* `story_pane`: a story about the cluster.
+Building blocks:
 
-Parts of pages.
+* `fixed_table`: a table that draws only its visible rows. `sorted_table` adds sorting and following
+  of new rows.
+* `wrapped_text`: text that is safe to draw.
+* `glyphs`: symbols and colors. `terminal_compat` adapts them to limited terminals.
+* `key_names`: key bindings and clickable key hints.
 
-* `node_rows`: nodes, and what they believe of each other, as rows of tables.
-* `node_detail`: the details of one node. `load_chart`: the load over time.
-* `sibling_panes`: the versions of a key, side by side.
+Page content:
 
-The lines around a page.
+* `ring_pane`: the token ring.
+* `node_rows`: rows for the node table and the gossip matrix.
+* `node_detail`: the details of one node.
+* `load_chart`: throughput and latency over time.
+* `sibling_panes`: a key's siblings side by side.
 
-* `header_line`: above it. `notice_line`: the last message. `replay_control`: where a replay is.
-* `prompt`: asks for a line of text.
+Above and below the page:
 
-Tables that draw only the rows in sight.
-
-* `fixed_table`: the base. `sorted_table`: sorts rows by a column, or follows new ones at one end.
+* `header`: the cluster summary.
+* `status_bar`: the latest message.
+* `replay_control`: the playback position of a replay.
+* `prompt`: the input line for commands, filters and keys.
+* `narration_pane`: the narration of a demo or puzzle.
 """

@@ -1,12 +1,12 @@
-"""A table with columns of fixed width, for thousands of rows that change several times a second.
+"""A table with fixed-width columns, for thousands of rows that change several times per second.
 
-Textual's DataTable measures every cell that it is given, and its OptionList every option. For 2,000
-lines of logs that takes a second each time. Here a row is a tuple of cells, and only the rows in
-sight are drawn. A cell may contain any text: drawing makes it safe and cuts it to the column.
+Textual's `DataTable` measures every cell and its `OptionList` every option, which takes a second
+per update for 2,000 log lines. Here a row is a tuple of cells, and only visible rows are drawn. A
+cell may contain any text, which is escaped and truncated when it is drawn.
 
-The cursor stays on its row, identified by key, when the row moves. If the row goes, the cursor goes
-to the one in its place, and `has_strayed` says so: a key that breaks something must not hit a row
-that nobody chose.
+The cursor follows its row by key when rows are reordered. If the row disappears, the cursor moves
+to the row that took its place and sets `cursor_drifted`, so that a destructive key does not act on
+a row that the user never selected.
 """
 
 from __future__ import annotations
@@ -35,52 +35,58 @@ _CURSOR = {
     (False, True): Style(reverse=True),
     (False, False): Style(underline=True),
 }
-"""Whether there are colours, and whether the table has the focus → the style of the cursor."""
+"""The cursor style, keyed by (terminal has colors, table has the focus)."""
 
 
 REST = 1000
-"""Of a column that takes all the room that is left."""
+"""The `max_width` of a column that takes all remaining space."""
 
 
 class Column(NamedTuple):
-    """A heading and a width in cells. `right`: aligned right, for numbers."""
+    """A column's title and width in cells. Set `right` to right-align numbers."""
 
     title: str
     width: int
     right: bool = False
     most: int = 0
-    """How wide it may grow where there is room."""
+    """The width that the column may grow to if there is space."""
     spare: bool = False
-    """Whether it is left out where there is no room for it."""
+    """Whether the column is hidden if there is not enough space."""
 
 
 @lru_cache(maxsize=64)
 def widths_of(columns: tuple[Column, ...], room: int) -> tuple[int, ...]:
-    """The width of each column in a table of this width; 0 if it is left out. Those that may grow
-    share the rest."""
+    """Return each column's width in a table `table_width` cells wide, with 0 for hidden columns.
+
+    Columns that can grow share the remaining space.
+    """
     widths = [column.width for column in columns]
-    left = room - SCROLLBAR_WIDTH - sum(widths) - len(widths)
-    for at in reversed(range(len(columns))):
-        if left < 0 and columns[at].spare:
-            left += widths[at] + 1
-            widths[at] = 0
-    while left > 0 and (growing := [at for at, one in enumerate(columns) if widths[at] < one.most]):
-        for at in growing[:left]:
-            widths[at] += 1
-        left -= len(growing[:left])
+    remaining = room - SCROLLBAR_WIDTH - sum(widths) - len(widths)
+    for index in reversed(range(len(columns))):
+        if remaining < 0 and columns[index].spare:
+            remaining += widths[index] + 1
+            widths[index] = 0
+    while remaining > 0 and (
+        growing := [index for index, col in enumerate(columns) if widths[index] < col.most]
+    ):
+        for index in growing[:remaining]:
+            widths[index] += 1
+        remaining -= len(growing[:remaining])
     return tuple(widths)
 
 
 class Cell(NamedTuple):
-    """A text in a style ("" is plain)."""
+    """A table cell's text and style. The empty style is plain."""
 
     text: str
     style: str = ""
     parts: tuple[tuple[int, str], ...] = ()
-    """(characters, style) of its parts, if it has several styles. The text must then be safe to
-    draw, and as wide as its column."""
+    """The (length, style) spans of a cell with several styles.
+
+    If this is set, the text must already be safe to draw and exactly as wide as its column.
+    """
     after: str = " "
-    """What is between it and the next one; one cell wide."""
+    """The single character drawn between this cell and the next."""
 
 
 class Row(NamedTuple):
@@ -91,7 +97,7 @@ class Row(NamedTuple):
 
 
 class FixedTable(ScrollView, can_focus=True):
-    """Shows rows; arrow keys and letters, as in `less`, move the cursor."""
+    """A scrollable table whose cursor moves with the arrow keys or the keys of `less`."""
 
     DEFAULT_CSS = "FixedTable { height: auto; background: $background; }"
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -104,7 +110,7 @@ class FixedTable(ScrollView, can_focus=True):
     ]
 
     class CursorMoved(Message):
-        """The cursor is on another row."""
+        """A message posted when the cursor moves to another row."""
 
     def __init__(self, *, id: str | None = None) -> None:
         super().__init__(id=id)
@@ -112,30 +118,30 @@ class FixedTable(ScrollView, can_focus=True):
         self.rows: tuple[Row, ...] = ()
         self.cursor_key = ""
         self.has_strayed = False
-        """Whether the cursor has moved by itself since a person moved it."""
+        """Whether the cursor has moved without user input since the user last moved it."""
         self._wanted = ""
-        """The row for the cursor as soon as there is one with this key."""
+        """The key of a row to select as soon as it appears."""
         self._empty = ""
 
     # ------------------------------------------------------------ content
 
     def show(self, columns: Sequence[Column], rows: Sequence[Row], empty: str = "") -> None:
-        """Show these rows; without any, the text `empty`."""
-        shown = (tuple(columns), tuple(rows), empty)
-        if shown == (self.columns, self.rows, self._empty):
+        """Display `rows`, or the text `empty` if there are none."""
+        content = (tuple(columns), tuple(rows), empty)
+        if content == (self.columns, self.rows, self._empty):
             return
         before, cursor = (self.columns, self.rows, self._empty), self.cursor_key
         follows = len(rows) != len(self.rows) and self._sees_cursor()
-        place = max(0, self.cursor_place)
-        self.columns, self.rows, self._empty = shown
+        index = max(0, self.cursor_place)
+        self.columns, self.rows, self._empty = content
         keys = {row.key for row in self.rows}
         if self._wanted in keys:
             self._set_cursor(self._wanted)
             self._wanted, follows = "", True
         elif self.cursor_key not in keys and (keys or self.cursor_key):
             self._wanted = "" if keys else self._wanted or self.cursor_key
-            self._stray_to(self.rows[min(place, len(self.rows) - 1)].key if self.rows else "")
-        if (len(before[1]), before[::2], cursor) == (len(rows), shown[::2], self.cursor_key):
+            self._stray_to(self.rows[min(index, len(self.rows) - 1)].key if self.rows else "")
+        if (len(before[1]), before[::2], cursor) == (len(rows), content[::2], self.cursor_key):
             top = self.scroll_offset.y
             for y, row in enumerate(self.rows[top : top + self.size.height - 1], 1):
                 if row != before[1][top + y - 1]:
@@ -143,11 +149,11 @@ class FixedTable(ScrollView, can_focus=True):
             return
         self._lay_out()
         if follows:
-            # Its row may be elsewhere now, and the table may get another height.
+            # The cursor's row may have moved, and the table's height may change.
             self.call_after_refresh(self._scroll_to_cursor)
 
     def on_resize(self) -> None:
-        """Give the columns the new width."""
+        """Recompute the column widths."""
         self._lay_out()
 
     def _lay_out(self) -> None:
@@ -162,14 +168,14 @@ class FixedTable(ScrollView, can_focus=True):
 
     @property
     def heads(self) -> tuple[Cell, ...]:
-        """The heading."""
+        """The cells of the header row."""
         return tuple(Cell(column.title) for column in self.columns)
 
     @property
     def cursor_place(self) -> int:
-        """The index of the cursor's row; -1 without rows."""
-        keys = (place for place, row in enumerate(self.rows) if row.key == self.cursor_key)
-        return next(keys, -1)
+        """The index of the row under the cursor, or -1 if there are no rows."""
+        matches = (index for index, row in enumerate(self.rows) if row.key == self.cursor_key)
+        return next(matches, -1)
 
     def get_content_width(self, container: Size, viewport: Size) -> int:
         return sum(column + 1 for column in self.widths if column)
@@ -178,7 +184,7 @@ class FixedTable(ScrollView, can_focus=True):
         return max(1, len(self.rows)) + 1
 
     def on_show(self) -> None:
-        """Draw all: rows that changed while the table was hidden were not drawn."""
+        """Redraw all rows, since changes are not drawn while the table is hidden."""
         self.refresh()
 
     # ------------------------------------------------------------ cursor
@@ -186,26 +192,26 @@ class FixedTable(ScrollView, can_focus=True):
     def action_move(self, by: int) -> None:
         self.has_strayed = False
         if self.rows:
-            place = min(max(self.cursor_place + by, 0), len(self.rows) - 1)
-            self.move_to(self.rows[place].key)
+            index = min(max(self.cursor_place + by, 0), len(self.rows) - 1)
+            self.move_to(self.rows[index].key)
 
     def action_page(self, by: int) -> None:
-        """Move by as many rows as are in sight."""
+        """Move the cursor by `by` screenfuls."""
         self.action_move(by * self._rows_in_sight)
 
     def move_to(self, key: str) -> None:
-        """Move the cursor to a row, and scroll to it; now, or as soon as there is such a row."""
-        is_there = any(row.key == key for row in self.rows)
-        self._wanted = "" if is_there else key
-        if is_there:
+        """Select the row with `key` and scroll to it, now or as soon as the row appears."""
+        exists = any(row.key == key for row in self.rows)
+        self._wanted = "" if exists else key
+        if exists:
             self._set_cursor(key)
             self._scroll_to_cursor()
 
     def _scroll_to_cursor(self) -> None:
-        place = self.cursor_place
-        if place >= 0 and not self._sees_cursor():
+        index = self.cursor_place
+        if index >= 0 and not self._sees_cursor():
             top, height = self.scroll_offset.y, self._rows_in_sight
-            self.scroll_to(y=place if place < top else place - height + 1, animate=False)
+            self.scroll_to(y=index if index < top else index - height + 1, animate=False)
 
     def _sees_cursor(self) -> bool:
         top = self.scroll_offset.y
@@ -213,11 +219,11 @@ class FixedTable(ScrollView, can_focus=True):
 
     @property
     def _rows_in_sight(self) -> int:
-        """How many rows fit between the heading and the horizontal scroll bar."""
+        """The number of rows that fit between the header and the horizontal scroll bar."""
         return max(1, self.scrollable_content_region.height - 1)
 
     def _stray_to(self, key: str) -> None:
-        """Move the cursor although nobody asked for it. The first row is no surprise."""
+        """Move the cursor without user input. The initial selection does not count as drift."""
         self.has_strayed = self.has_strayed or bool(self.cursor_key)
         self._set_cursor(key)
 
@@ -230,30 +236,30 @@ class FixedTable(ScrollView, can_focus=True):
     def on_click(self, event: Click) -> None:
         """Move the cursor to the clicked row."""
         y = event.get_content_offset_capture(self).y
-        place = y - 1 + self.scroll_offset.y
-        if y > 0 and 0 <= place < len(self.rows):
+        index = y - 1 + self.scroll_offset.y
+        if y > 0 and 0 <= index < len(self.rows):
             self.has_strayed = False
-            self.move_to(self.rows[place].key)
+            self.move_to(self.rows[index].key)
 
     # ------------------------------------------------------------ drawing
 
     def render_line(self, y: int) -> Strip:
-        """The heading, or one row."""
+        """Draw the header or one row."""
         base = fill = self.visual_style.rich_style
         offset_x, offset_y = self.scroll_offset
-        place = y - 1 + offset_y
+        index = y - 1 + offset_y
         if y == 0:
             strip = self._strip(self.heads, _HEAD)
-        elif self.rows[place : place + 1]:
-            row, over = self.rows[place], Style.null()
+        elif self.rows[index : index + 1]:
+            row, overlay = self.rows[index], Style.null()
             if row.key == self.cursor_key:
                 has_colors = not self.app.no_color and self.app.console.color_system != "standard"
-                over = _CURSOR[has_colors, self.has_focus]
-                fill = base + over
-            strip = self._strip(row.cells, over)
+                overlay = _CURSOR[has_colors, self.has_focus]
+                fill = base + overlay
+            strip = self._strip(row.cells, overlay)
         else:
-            said = steady(self._empty) if y == 1 and not self.rows else ""
-            strip = Strip([Segment(said, Style(dim=True))])
+            message = steady(self._empty) if y == 1 and not self.rows else ""
+            strip = Strip([Segment(message, Style(dim=True))])
         return strip.crop_extend(offset_x, offset_x + self.size.width, fill).apply_style(base)
 
     def _strip(self, cells: Sequence[Cell], over: Style) -> Strip:
@@ -261,22 +267,22 @@ class FixedTable(ScrollView, can_focus=True):
         for column, width, cell in zip(self.columns, self.widths, cells, strict=False):
             if not width:
                 continue
-            at = 0
+            offset = 0
             for length, part_style in cell.parts:
-                part = cell.text[at : at + length]
+                part = cell.text[offset : offset + length]
                 segments.append(Segment(part, Style.parse(part_style) + over))
-                at += length
+                offset += length
             if cell.parts:
                 segments.append(Segment(" ", over))
                 continue
             style = Style.parse(cell.style) + over if cell.style else over
-            # Cut long texts before the costly part, with room for combining marks.
-            seen = cell.text[: (width + 1) * (1 + MARKS_MAX)]
-            segments.append(Segment(_fit(seen, width, column.right, cell.after), style))
+            # Truncate long text before the expensive escaping, leaving room for combining marks.
+            prefix = cell.text[: (width + 1) * (1 + MARKS_MAX)]
+            segments.append(Segment(_fit(prefix, width, column.right, cell.after), style))
         return Strip(segments)
 
 
 @lru_cache(maxsize=4096)
 def _fit(text: str, width: int, right: bool, after: str) -> str:
-    """A cell and what is after it. Cached, because most cells rarely change."""
+    """Fit text to its column and append the separator. Cached because cells rarely change."""
     return fitted(steady(text), width, right=right) + after

@@ -1,7 +1,7 @@
-"""Signs and colours of states, nodes and numbers.
+"""Symbols and colors for nodes and their states.
 
-No information depends on colour alone: each state has a glyph and a letter, and each node has a
-sign, which the ring shows if there are no colours.
+No information depends on color alone. Each state has a glyph and a letter, and each node has a
+symbol that the ring uses when colors are unavailable.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ NODE_COLORS = (
     "#c9a0dc",
     "#b5b08a",
 )
-"""Colours of nodes, by their index in the configuration; they repeat after the last.
+"""Node colors by configuration index, repeating after the last.
 
-None is green, amber or red, because these show states."""
+Green, amber and red are excluded because they indicate state.
+"""
 NODE_SIGNS = "123456789abcdefghijklmnopqrstuvwxyz"
 
 OK, WARN, BAD, DIM, PLAIN = "#2ecc71", "#f1c40f", "#ff6b6b", "#8a8f98", ""
@@ -39,53 +40,53 @@ _LOOKS = {
     Condition.CUT: ("╳C", "#e05dd0"),
     Condition.UNKNOWN: ("·?", DIM),
 }
-"""Each state's glyph and letter, and its colour."""
+"""Each state's glyph and letter, and its color."""
 ARROW = "→"
-"""Between the coordinator and the replicas."""
+"""The separator between a coordinator and its replicas."""
 STEP = "›"
-"""Between the steps of a path."""
+"""The separator between the parts of the header's breadcrumb."""
 ANSWERED, UNANSWERED, AWAY = "✓·✗"
-"""Marks of a replica: it answered, was not waited for, or was away."""
+"""Replica marks: counted toward the quorum, contacted but not counted, and unreachable."""
 ELLIPSIS = "…"
 SEPARATOR = "│"
 LINE, THICK_LINE = "─━"
-"""A part of a line from left to right, and the same, marked."""
+"""A horizontal line segment, plain and emphasized."""
 FULL, EMPTY = "█░"
-"""The filled and the empty part of a bar."""
+"""The filled and empty segments of a bar."""
 
 
 def sign_of(condition: Condition) -> str:
-    """The glyph and letter of a state."""
+    """Return the glyph and letter for a condition."""
     return _LOOKS[condition][0]
 
 
 def state_text(condition: Condition) -> str:
-    """The same with its word."""
+    """Return the glyph, letter and name of a condition."""
     return f"{sign_of(condition)} {condition.value}"
 
 
 def style_of(condition: Condition) -> str:
-    """The colour of a state."""
+    """Return the color for a condition."""
     return _LOOKS[condition][1]
 
 
 def condition_of_belief(state: str) -> Condition:
-    """A belief as a state; a node that left is unknown."""
+    """Convert a gossip state to a condition. A node that has left is `UNKNOWN`."""
     return Condition(state) if state in ("up", "suspect", "down") else Condition.UNKNOWN
 
 
 def color_of_node(place: int) -> str:
-    """The colour of the node with this index in the configuration."""
+    """Return the color of the node at `index` in the configuration."""
     return NODE_COLORS[place % len(NODE_COLORS)]
 
 
 def column_heads(names: Sequence[str], width: int) -> list[str]:
-    """Names as column headings; if one does not fit, the signs of all, as in the node table."""
+    """Return the node names as headings, or every node's symbol if any name is too wide."""
     if all(width_of(steady(name)) <= width for name in names):
         return list(names)
-    return [sign_of_node(place) for place in range(len(names))]
+    return [sign_of_node(index) for index in range(len(names))]
 
 
 def sign_of_node(place: int) -> str:
-    """One character for the node with this index in the configuration."""
+    """Return the one-character symbol of the node at `index` in the configuration."""
     return NODE_SIGNS[place % len(NODE_SIGNS)]

@@ -1,4 +1,4 @@
-"""Keys: their names, which can be clicked, and the actions they run."""
+"""Key definitions, their Textual bindings, and clickable key hints."""
 
 from __future__ import annotations
 
@@ -18,26 +18,28 @@ _NAMES = {
     "<": "less_than_sign",
     ">": "greater_than_sign",
 }
-"""Keys that have another name in Textual."""
+"""The keys whose Textual name differs from the displayed name."""
 _PARTS = re.compile("^.$|[/ ]?[^/ ]+")
 
 
 class Key(NamedTuple):
-    """A key, or two such as `left/right`, and what it does."""
+    """A key, or a pair of keys such as `left/right`, with its label and action."""
 
     name: str
     what: str
     action: str = ""
-    """Textual's name of the action; `{}` is -1 for the first of two keys and 1 for the second.
-    "": a widget handles the key itself."""
+    """The Textual action string, or "" if a widget handles the key itself.
+
+    For a pair of keys, `{}` is replaced by -1 for the first key and 1 for the second.
+    """
     acts: bool = False
-    """Whether it changes the cluster: a read-only dashboard does not name it."""
+    """Whether the key changes the cluster. A read-only dashboard does not list such keys."""
     priority: bool = False
-    """Whether it is handled before the next key is looked at."""
+    """Whether the key is handled before the next key press is dispatched."""
 
 
 def bindings_of(keys: Iterable[Key]) -> list[BindingType]:
-    """The keys with an action, for Textual."""
+    """Return Textual bindings for the keys that have an action."""
     return [
         Binding(name, key.action.format(by), key.what, show=False, priority=key.priority)
         for key in keys
@@ -47,24 +49,24 @@ def bindings_of(keys: Iterable[Key]) -> list[BindingType]:
 
 
 def _parts_of(key: str) -> list[tuple[str, str]]:
-    """(name shown, Textual's name) of a key, or of each key in `left/right` or `< >`."""
+    """Return (displayed name, Textual name) for a key, or for each key of a pair like `< >`."""
     parts = _PARTS.findall(key)
     names = [part if len(part) == 1 else part.strip("/ ") for part in parts]
     return [(part, _NAMES.get(name, name)) for part, name in zip(parts, names, strict=True)]
 
 
 def linked(*keys: tuple[str, str], action: str = "app.simulate_key", style: str = "") -> Text:
-    """Keys and what they do, in one line.
+    """Render (key, label) pairs as one line of clickable hints.
 
-    A click on a key runs `action` with its name, and so does one on `what`, which is drawn in
-    `style`; of several keys, it means the last one.
+    Clicking a key or its label runs `action` with the key's name. The label is drawn in `style`,
+    and stands for the second key of a pair.
     """
     line = Text()
-    for key, what in keys:
+    for key, label in keys:
         line.append("  " if line else "")
         click: dict[str, Any] = {}
         for part, name in _parts_of(key):
             click = {"@click": f"{action}('{name}')"}
             line.append(part, Style(bold=True, meta=click))
-        line.append(f" {what}", Style.parse(style) + Style(meta=click))
+        line.append(f" {label}", Style.parse(style) + Style(meta=click))
     return line

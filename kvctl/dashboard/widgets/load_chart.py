@@ -1,4 +1,4 @@
-"""A chart of operations a second and of the slowest ones, over time."""
+"""Bar charts of throughput and maximum latency over time."""
 
 from __future__ import annotations
 
@@ -20,52 +20,52 @@ SCALE_WIDTH = 9
 def chart_lines(
     scene: Scene, history: Sequence[Sequence[LoadSample]], width: int, height: int
 ) -> list[Text]:
-    """Rate and latency of some nodes together over time, amber while the cluster was disturbed.
+    """Chart the combined throughput and latency of some nodes, in amber during faults.
 
-    Nothing if there is no room for a chart.
+    Return an empty list if there is not enough space.
     """
-    each = (height - 3) // 2
-    if each < 2:
+    chart_height = (height - 3) // 2
+    if chart_height < 2:
         return []
-    steps = steps_of(history, scene.now_ms, width - SCALE_WIDTH)
-    rates, slowest = [one.rate for one in steps], [one.slowest_ms for one in steps]
-    highest = max((one or 0.0 for one in rates), default=0.0)
-    longest = max((one or 0.0 for one in slowest), default=0.0)
-    lines = _chart(steps, rates, each, f"{highest:.{int(0 < highest < 10)}f}/s")
-    lines += [Text(), *_chart(steps, slowest, each, milliseconds_text(longest))]
-    return [*lines, *_time_axis(steps)]
+    buckets = steps_of(history, scene.now_ms, width - SCALE_WIDTH)
+    rates, slowest = [item.rate for item in buckets], [item.slowest_ms for item in buckets]
+    highest = max((item or 0.0 for item in rates), default=0.0)
+    longest = max((item or 0.0 for item in slowest), default=0.0)
+    lines = _chart(buckets, rates, chart_height, f"{highest:.{int(0 < highest < 10)}f}/s")
+    lines += [Text(), *_chart(buckets, slowest, chart_height, milliseconds_text(longest))]
+    return [*lines, *_time_axis(buckets)]
 
 
 def _chart(steps: list[Step], values: list[float | None], height: int, top: str) -> list[Text]:
     lines = []
-    for row, drawn in enumerate(drawn_columns(values, height)):
+    for row, bars in enumerate(drawn_columns(values, height)):
         scale = top if row == 0 else "0" if row == height - 1 else ""
         line = Text(f"{scale:>{SCALE_WIDTH - 2}} {SEPARATOR}", DIM)
-        for is_disturbed, run in groupby(
-            zip(steps, drawn, strict=True), lambda one: one[0].is_disturbed
+        for is_disturbed, segment in groupby(
+            zip(steps, bars, strict=True), lambda pair: pair[0].is_disturbed
         ):
-            line.append("".join(sign for _, sign in run), WARN if is_disturbed else OK)
+            line.append("".join(block for _, block in segment), WARN if is_disturbed else OK)
         lines.append(line)
     return lines
 
 
 def _time_axis(steps: list[Step]) -> list[Text]:
-    """A line that is marked where the cluster was disturbed, and the times at its ends."""
+    """Return a time axis with labeled ends, emphasized during faults and outages."""
     axis = Text(" " * SCALE_WIDTH)
-    for is_disturbed, run in groupby(one.is_disturbed for one in steps):
-        sign = THICK_LINE if is_disturbed else LINE
-        axis.append(sign * len(list(run)), WARN if is_disturbed else DIM)
-    began, now = f"{span_text(len(steps))} ago", "now"
-    meaning = ""
-    if any(one.is_disturbed for one in steps):
-        meaning = f"{THICK_LINE} fault active or node down"
-    times = Text(" " * SCALE_WIDTH + began, DIM)
-    times.append(f"{meaning:^{max(0, len(steps) - len(began) - len(now))}}", WARN)
+    for is_disturbed, segment in groupby(bucket.is_disturbed for bucket in steps):
+        glyph = THICK_LINE if is_disturbed else LINE
+        axis.append(glyph * len(list(segment)), WARN if is_disturbed else DIM)
+    start, now = f"{span_text(len(steps))} ago", "now"
+    legend = ""
+    if any(bucket.is_disturbed for bucket in steps):
+        legend = f"{THICK_LINE} fault active or node down"
+    times = Text(" " * SCALE_WIDTH + start, DIM)
+    times.append(f"{legend:^{max(0, len(steps) - len(start) - len(now))}}", WARN)
     times.append(now)
     return [axis, times]
 
 
 def span_text(steps: int) -> str:
-    """The time that so many steps take."""
+    """Format the duration of `bucket_count` load buckets."""
     seconds = steps * STEP_MS / 1000
     return f"{seconds:.0f}s" if seconds < 60 else f"{seconds / 60:.1f} min"

@@ -1,7 +1,7 @@
-"""A story beside the picture, which another thread tells page by page.
+"""A pane with step-by-step narration, which another thread produces.
 
-The thread and the pane share a `Story`. The pane reads it a few times per second, so neither waits
-for the other, except when the thread waits for the reader.
+The narrator thread and the pane share a `Narration`. The pane polls it a few times per second, so
+neither blocks the other, except when the narrator waits for the user to continue.
 """
 
 from __future__ import annotations
@@ -23,31 +23,34 @@ HEIGHT_SHARE_MAX = 0.45
 
 
 class Story:
-    """A story. The teller's methods raise `KeyboardInterrupt` after the reader has left."""
+    """The state shared by a narrator thread and the pane.
+
+    `next_step` and `pause` raise `KeyboardInterrupt` once the user has quit.
+    """
 
     def __init__(self) -> None:
         self.title = ""
         self.lines: tuple[Text, ...] = ()
         self.page = ""
-        """The page of the dashboard to show with it; "" for any."""
+        """The dashboard page to show with the narration, or "" for any page."""
         self.hint = UNDER_WAY
-        """What the reader can do."""
+        """The hint shown next to the title."""
         self.is_broken_off = False
-        """The teller has failed: nothing more will be told."""
+        """Whether the narrator has failed and will add nothing more."""
         self._read = threading.Event()
         self._left = threading.Event()
 
     @property
     def is_left(self) -> bool:
-        """Whether the reader has left."""
+        """Whether the user has quit."""
         return self._left.is_set()
 
     def tell(self, *lines: Text) -> None:
-        """Add lines to the page."""
+        """Append lines to the current step."""
         self.lines = (*self.lines, *lines)
 
     def turn(self, title: str) -> None:
-        """Begin the next page, after the reader has finished this one."""
+        """Wait for the user to finish reading, then start a new step called `title`."""
         if self.lines:
             self.hint = GO_ON
             self._read.wait()
@@ -57,25 +60,25 @@ class Story:
         self.title, self.lines = title, ()
 
     def pause(self, seconds: float) -> None:
-        """Wait for this time, or until the reader leaves."""
+        """Sleep for `seconds`, or raise `KeyboardInterrupt` as soon as the user quits."""
         if self._left.wait(seconds):
             raise KeyboardInterrupt
 
     def go_on(self) -> None:
-        """The reader wants the next page."""
+        """Let the narrator continue to the next step, if it is waiting."""
         if self.hint == GO_ON:
             self._read.set()
 
     def leave(self) -> None:
-        """The reader leaves."""
+        """Signal that the user has quit, and wake the narrator."""
         self._left.set()
         self._read.set()
 
 
 class StoryPane(VerticalScroll, can_focus=False):
-    """Shows a story and the matching page of the dashboard.
+    """A pane that shows a narration and switches the dashboard to the matching page.
 
-    The narration before a page's first command stays at the top while the output scrolls below it.
+    The text before a step's first command stays at the top while the output scrolls below it.
     """
 
     DEFAULT_CSS = """
@@ -100,25 +103,29 @@ class StoryPane(VerticalScroll, can_focus=False):
         self.set_interval(1 / LOOKS_PER_S, self.renew)
 
     def renew(self) -> None:
-        """Show new text."""
-        story = self._story
-        if story.is_broken_off:
+        """Display any new text, and switch pages if the narrator has requested it."""
+        narration = self._story
+        if narration.is_broken_off:
             self.app.exit()
-        lines = story.lines
-        shown = (story.title, lines, story.hint, self.app.size)
-        if shown != self._shown:
-            self._shown = shown
+        lines = narration.lines
+        content = (narration.title, lines, narration.hint, self.app.size)
+        if content != self._shown:
+            self._shown = content
             # Textual ignores a limit in `vh` when it measures a parent with `height: auto`.
             self.styles.max_height = int(self.app.size.height * HEIGHT_SHARE_MAX)
-            self.border_title = Text.assemble(f"{story.title}  ", (story.hint, f"bold {OK}"))
-            pinned = next((at for at, line in enumerate(lines) if line.plain.startswith(PROMPT)), 0)
+            self.border_title = Text.assemble(
+                f"{narration.title}  ", (narration.hint, f"bold {OK}")
+            )
+            pinned = next(
+                (index for index, line in enumerate(lines) if line.plain.startswith(PROMPT)), 0
+            )
             self._narration.display = pinned > 0
             self._narration.show(*lines[:pinned])
             self._text.show(*lines[pinned:])
             self.scroll_end(animate=False)
-        if story.page != self._page:
-            self._page = story.page
-            self.call_later(self.run_action, f"app.show_page('{story.page}')")
+        if narration.page != self._page:
+            self._page = narration.page
+            self.call_later(self.run_action, f"app.show_page('{narration.page}')")
 
     def on_click(self) -> None:
         self._story.go_on()

@@ -1,4 +1,4 @@
-"""Nodes as rows: the common columns and cells of tables."""
+"""Columns and rows for the node table and gossip matrix, and compact number formatting."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from kvctl.dashboard.widgets.glyphs import (
 
 HEARTBEAT_WIDTH = 12
 HEARTBEAT_TOP_MS = 4000
-"""The heartbeat age at the top of the sparkline; about where suspicion begins."""
+"""The heartbeat age at the top of the sparkline, which is roughly where suspicion starts."""
 PHI_WARN = 3.0
-"""A silence this long happens once in a thousand times."""
+"""The phi at which a healthy node would be this late only once in a thousand heartbeats."""
 PHI_BAD = 8.0
 
 NODE_COLUMNS = (
@@ -36,10 +36,10 @@ NODE_COLUMNS = (
     Column("HINTS", 6, right=True),
     Column("RTT", 7, right=True),
 )
-"""75 cells and the spaces between them: fits 80 columns."""
+"""The basic columns, chosen to fit an 80-column terminal."""
 VIEWER_WIDTH = 8
 BELIEF_WIDTHS = (9, 3, 1)
-"""Widths of a column in the belief matrix: sign, letter and age; sign and letter; sign only."""
+"""Gossip matrix column widths for glyph, letter and age; glyph and letter; or glyph only."""
 LOAD_COLUMNS = (
     Column("CPU", 5, right=True, spare=True),
     Column("RSS", 7, right=True, spare=True),
@@ -49,24 +49,24 @@ LOAD_COLUMNS = (
 
 
 def node_rows(scene: Scene) -> list[Row]:
-    """One row for each node that matches the filter, for `NODE_COLUMNS` and `LOAD_COLUMNS`."""
+    """Return a row of `NODE_COLUMNS` and `LOAD_COLUMNS` for each node that matches the filter."""
     return [
-        Row(name, _node_cells(scene, name, place) + _load_cells(scene, name))
-        for name, place in scene.places.items()
+        Row(name, _node_cells(scene, name, index) + _load_cells(scene, name))
+        for name, index in scene.places.items()
         if scene.matches(name, scene.conditions[name].value, scene.view.nodes[name].declared.zone)
     ]
 
 
 def full_name(view: ClusterView, name: str) -> str:
-    """A node's name, with its data center if there are several."""
+    """Return a node's name, followed by `@` and its data center if it has one."""
     node = view.nodes.get(name)
     return f"{name}@{node.declared.dc}" if node is not None and node.declared.dc else name
 
 
 def _node_cells(scene: Scene, name: str, place: int) -> tuple[Cell, ...]:
     node, condition = scene.view.nodes[name], scene.conditions[name]
-    said, phi = node.said, scene.phis.get(name)
-    known = node.answered_ms > 0
+    snapshot, phi = node.said, scene.phis.get(name)
+    has_responded = node.answered_ms > 0
     faded = "" if node.answers else DIM
     return (
         Cell(sign_of_node(place), color_of_node(place)),
@@ -82,22 +82,27 @@ def _node_cells(scene: Scene, name: str, place: int) -> tuple[Cell, ...]:
             ),
             style_of(condition),
         ),
-        Cell(count_text(said.keys) if known else "-", faded),
-        Cell(count_text(said.hints) if known else "-", WARN if said.hints else faded),
+        Cell(count_text(snapshot.keys) if has_responded else "-", faded),
+        Cell(
+            count_text(snapshot.hints) if has_responded else "-", WARN if snapshot.hints else faded
+        ),
         Cell(milliseconds_text(node.answer.rtt_ms) if node.answers else "-", faded),
     )
 
 
 def _state_cell(scene: Scene, name: str) -> Cell:
-    """The node's condition. If it is up, but says that something is wrong, that; else the version
-    that it runs, if it is another one."""
+    """Return the cell that shows a node's condition.
+
+    For a running node, a problem that the node reports takes precedence, followed by a version
+    mismatch.
+    """
     condition, node = scene.conditions[name], scene.view.nodes[name]
-    sign = sign_of(condition)
+    symbol = sign_of(condition)
     if condition is Condition.UP and node.said.state != "ok":
-        return Cell(f"{sign} {node.said.state}", WARN)
+        return Cell(f"{symbol} {node.said.state}", WARN)
     if node.version and condition in (Condition.UP, Condition.SUSPECT):
-        return Cell(f"{sign} v{node.version}", WARN)
-    return Cell(f"{sign} {condition.value}", style_of(condition))
+        return Cell(f"{symbol} v{node.version}", WARN)
+    return Cell(f"{symbol} {condition.value}", style_of(condition))
 
 
 def _phi_cell(phi: float | None) -> Cell:
@@ -110,59 +115,66 @@ def _load_cells(scene: Scene, name: str) -> tuple[Cell, ...]:
     node = scene.view.nodes[name]
     if not node.answers:
         return (Cell("-", DIM),) * len(LOAD_COLUMNS)
-    said, rates = node.said, node.rates
+    snapshot, rates = node.said, node.rates
     return (
         Cell(f"{rates.cpu_share:.0%}"),
-        Cell(bytes_text(said.rss_bytes)),
+        Cell(bytes_text(snapshot.rss_bytes)),
         Cell(count_text(round(rates.messages))),
-        Cell(str(said.in_flight)),
+        Cell(str(snapshot.in_flight)),
     )
 
 
 def gossip_columns(scene: Scene, width: int) -> tuple[Column, ...]:
-    """One column for each node, after the observer's name: with ages if they fit."""
+    """Return the observer column and one column per node, wide enough for ages if they fit."""
     names = tuple(scene.view.nodes)
     room = (width - VIEWER_WIDTH - 1 - SCROLLBAR_WIDTH) // max(1, len(names)) - 1
-    column = next((one for one in BELIEF_WIDTHS if one <= room), BELIEF_WIDTHS[-1])
-    heads = column_heads(names, column)
-    return (Column("OBSERVER", VIEWER_WIDTH), *(Column(head, column) for head in heads))
+    column_width = next(
+        (candidate for candidate in BELIEF_WIDTHS if candidate <= room), BELIEF_WIDTHS[-1]
+    )
+    headings = column_heads(names, column_width)
+    return (
+        Column("OBSERVER", VIEWER_WIDTH),
+        *(Column(heading, column_width) for heading in headings),
+    )
 
 
 def gossip_rows(scene: Scene, belief_width: int) -> list[Row]:
-    """Each node's belief about each other: state, and age of the newest heartbeat that it knows.
+    """Return each node's liveness view: every peer's state and latest heartbeat age.
 
-    The last beliefs of a node that does not answer are dim, and their age grows.
+    The row of a node that is not responding is dimmed, and its ages keep increasing.
     """
     rows = []
-    for viewer in scene.view.nodes:
-        if not scene.matches(viewer):
+    for observer in scene.view.nodes:
+        if not scene.matches(observer):
             continue
-        beliefs, node = scene.view.beliefs.get(viewer, {}), scene.view.nodes[viewer]
-        answers = node.answers
-        since_ms = 0 if answers else max(0, scene.now_ms - node.answered_ms)
-        cells = [Cell(viewer, "bold" if answers else DIM)]
+        liveness, node = scene.view.beliefs.get(observer, {}), scene.view.nodes[observer]
+        is_responding = node.answers
+        since_ms = 0 if is_responding else max(0, scene.now_ms - node.answered_ms)
+        cells = [Cell(observer, "bold" if is_responding else DIM)]
         for member in scene.view.nodes:
-            belief = beliefs.get(member)
-            if viewer == member:
-                cells.append(Cell(("self" if belief_width > 4 else "-") if answers else "", DIM))
-            elif belief is None:
-                cells.append(Cell("?" if answers else "", DIM))
+            entry = liveness.get(member)
+            if observer == member:
+                cells.append(
+                    Cell(("self" if belief_width > 4 else "-") if is_responding else "", DIM)
+                )
+            elif entry is None:
+                cells.append(Cell("?" if is_responding else "", DIM))
             else:
-                condition = condition_of_belief(belief.state)
-                age = _belief_age(belief.age_ms + since_ms)
+                condition = condition_of_belief(entry.state)
+                age = _belief_age(entry.age_ms + since_ms)
                 text = f"{sign_of(condition)} {age}"[:belief_width]
-                cells.append(Cell(text, style_of(condition) if answers else DIM))
-        rows.append(Row(viewer, tuple(cells)))
+                cells.append(Cell(text, style_of(condition) if is_responding else DIM))
+        rows.append(Row(observer, tuple(cells)))
     return rows
 
 
 def _belief_age(age_ms: int) -> str:
-    """The age of a heartbeat. Below one second it is constant, to avoid repaints."""
+    """Format a heartbeat age, using a constant below one second to avoid repaints."""
     return "<1s" if age_ms < 1000 else age_text(age_ms)
 
 
 def age_text(age_ms: int) -> str:
-    """A duration in at most five characters."""
+    """Format a duration in at most five characters."""
     seconds = age_ms / 1000
     if seconds < 10:
         return f"{seconds:.1f}s"
@@ -173,14 +185,14 @@ def age_text(age_ms: int) -> str:
 
 
 def milliseconds_text(milliseconds: float) -> str:
-    """A latency in at most seven characters."""
+    """Format a latency in at most seven characters."""
     if milliseconds < 1000:
         return f"{milliseconds:.1f}ms"
     return f"{milliseconds / 1000:.1f}s"
 
 
 def count_text(count: int) -> str:
-    """A count in at most six characters."""
+    """Format a count in at most six characters."""
     if count < 100_000:
         return str(count)
     if count < 10_000_000:
@@ -189,7 +201,7 @@ def count_text(count: int) -> str:
 
 
 def bytes_text(count: float) -> str:
-    """A size in at most six characters, binary units."""
+    """Format a size in binary units, in at most six characters."""
     for unit in ("B", "K", "M", "G"):
         if count < 1024 or unit == "G":
             return f"{count:.0f}{unit}" if count >= 10 or unit == "B" else f"{count:.1f}{unit}"

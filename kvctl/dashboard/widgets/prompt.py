@@ -1,7 +1,7 @@
-"""The prompt at the bottom, for a command, a filter or a key.
+"""The prompt at the bottom of the screen, for entering a command, a filter or a key.
 
-What is typed in a field never leaves it: while there is text, the tab key completes it or does
-nothing. So no letter of it can reach a page, where letters are keys.
+While the field contains text, Tab completes it or does nothing, but never moves the focus. Typed
+letters therefore cannot reach a page, where they would trigger key bindings.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from kvctl.text.width import MARKS_MAX, steady, width_of
 SIGN = "?"
 
 Complete = Callable[[str], str]
-"""A text → the text with its last word completed; "" if nothing fits."""
+"""A function that returns its input with the last word completed, or "" if nothing matches."""
 
 
 def _nothing(text: str) -> str:
@@ -31,9 +31,10 @@ def _nothing(text: str) -> str:
 
 
 class Field(Input):
-    """A line of text.
+    """A single-line input with tab completion.
 
-    Characters that cannot be drawn are shown as signs of one cell. Its value is the typed text.
+    Characters that cannot be drawn are displayed as one-cell placeholders, but `value` holds the
+    text as typed.
     """
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -46,19 +47,19 @@ class Field(Input):
         self._complete: Complete = _nothing
 
     def complete_by(self, complete: Complete) -> None:
-        """Show what would complete the text, and let the tab key do it."""
+        """Use `complete` for inline suggestions and tab completion."""
         self._complete = complete
         self.suggester = _Completions(complete)
 
     def action_complete(self) -> None:
-        """Complete the last word. Without any text, the tab key goes to the next widget."""
+        """Complete the last word. If the field is empty, let Tab move the focus instead."""
         self.action_stay()
-        if self.cursor_position == len(self.value) and (whole := self._complete(self.value)):
-            self.value = whole
-            self.cursor_position = len(whole)
+        if self.cursor_position == len(self.value) and (completion := self._complete(self.value)):
+            self.value = completion
+            self.cursor_position = len(completion)
 
     def action_stay(self) -> None:
-        """Do nothing while there is text."""
+        """Consume the key if the field contains text, so that the focus stays here."""
         if not self.value:
             raise SkipAction
 
@@ -68,15 +69,15 @@ class Field(Input):
         return Text(in_signs(self.value), no_wrap=True, overflow="ignore", end="")
 
     def _position_to_cell(self, position: int) -> int:
-        """The cell of a character."""
+        """Return the cell offset of the character at `position`."""
         return width_of(in_signs(self.value[:position]))
 
 
 class _Completions(Suggester):
-    """Textual's way to show the completion behind the cursor."""
+    """A Textual suggester that shows the completion after the cursor."""
 
     def __init__(self, complete: Complete) -> None:
-        # What fits may change, as the nodes of a cluster do.
+        # Completions are not cached, because the cluster's nodes can change.
         super().__init__(use_cache=False, case_sensitive=True)
         self._complete = complete
 
@@ -85,21 +86,24 @@ class _Completions(Suggester):
 
 
 def in_signs(text: str) -> str:
-    """The same number of characters, each with a known width. An accent alone becomes a sign."""
-    shown = ""
-    for one in text:
-        before = shown[-MARKS_MAX - 1 :]
-        shown += one if steady(before + one).endswith(one) else SIGN
-    return shown
+    """Replace each character of unknown width, such as a lone accent, with a placeholder.
+
+    The result has the same number of characters as `text`.
+    """
+    masked = ""
+    for char in text:
+        before = masked[-MARKS_MAX - 1 :]
+        masked += char if steady(before + char).endswith(char) else SIGN
+    return masked
 
 
 LINES_KEPT_MAX = 100
 
 
 class PromptLine(Horizontal):
-    """Asks for one line of text. It is hidden otherwise.
+    """A prompt for one line of text, which is hidden when not in use.
 
-    Up and down go through the lines that were entered before after the same label.
+    Up and Down recall earlier input, with a separate history for each label.
     """
 
     DEFAULT_CSS = """
@@ -112,7 +116,7 @@ class PromptLine(Horizontal):
         Binding("escape", "give_up", "cancel", show=False),
         Binding("up", "recall(-1)", "previous command", show=False),
         Binding("down", "recall(1)", "next command", show=False),
-        # An empty field lets it pass; here is nothing to go to.
+        # An empty field passes Tab on, but there is no other widget to move to.
         Binding("tab,shift+tab", "stay", "stay", show=False),
     ]
 
@@ -120,13 +124,13 @@ class PromptLine(Horizontal):
         super().__init__(id="prompt")
         self._done: Callable[[str], object] = str
         self._text_before: str | None = None
-        """What follows while it is typed has this text again after Escape."""
+        """For a live prompt such as the filter, the text to restore on Escape."""
         self._focused_before: Widget | None = None
         self._label = ""
         self._entered: dict[str, list[str]] = {}
-        """Label → the lines entered, the newest last."""
+        """The lines entered under each label, newest last."""
         self._lines: list[str] = []
-        """Those of this question, and last the one that is being typed."""
+        """The current label's history, followed by the line being typed."""
         self._place = 0
 
     def compose(self) -> ComposeResult:
@@ -142,8 +146,11 @@ class PromptLine(Horizontal):
         complete: Complete = _nothing,
         before: str | None = None,
     ) -> None:
-        """Ask for a line, and call `done` with it. With a text `before`, call it whenever the line
-        changes, and with that text if the question is given up."""
+        """Prompt for a line, and call `callback` with it.
+
+        If `restore` is given, also call `callback` on every change, and with `restore` if the
+        prompt is canceled.
+        """
         self._label = label
         entered = self._entered.setdefault(label, [])
         self._lines, self._place = [*entered, value], len(entered)
@@ -162,51 +169,54 @@ class PromptLine(Horizontal):
         field.cursor_position = len(text)
 
     def _show(self, asking: bool) -> None:
-        """Show or hide it. The class `-asking` lets the parent make room."""
-        # Inline, not by a class: the keys that follow at once must not be taken for commands.
+        """Show or hide the prompt. The `-asking` class tells the parent to make room for it."""
+        # Set this directly rather than through a CSS class, so that keys typed right afterward are
+        # not treated as bindings.
         self.display = asking
         if self.parent is not None:
             assert isinstance(self.parent, Widget)
             self.parent.set_class(asking, "-asking")
 
     def on_input_changed(self, event: Input.Changed) -> None:
-        """Pass on what is there so far."""
+        """Pass the partial input to the callback of a live prompt."""
         event.stop()
         if self.display and self._text_before is not None:
             self._done(event.value.strip())
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
-        """Hide, and pass on the line."""
+        """Add the line to the history, close the prompt and call the callback."""
         event.stop()
         text = event.value.strip()
         if text:
-            others = [one for one in self._entered[self._label] if one != text]
+            others = [line for line in self._entered[self._label] if line != text]
             self._entered[self._label] = [*others, text][-LINES_KEPT_MAX:]
         self._close()
         self._done(text)
 
     def on_descendant_blur(self) -> None:
-        """Cancel after a click elsewhere: what is typed now goes there, and must not seem to come
-        here. A terminal that is left for another window keeps the question."""
+        """Cancel when the user clicks elsewhere, because typed keys no longer reach the prompt.
+
+        Switching to another window leaves the prompt open.
+        """
         focused = self.screen.focused
         if self.display and focused is not None and focused is not self.query_one(Field):
             self._focused_before = None
             self.action_give_up()
 
     def action_give_up(self) -> None:
-        """Cancel."""
+        """Close the prompt without submitting, and restore a live prompt's original text."""
         self._close()
         if self._text_before is not None:
             self._done(self._text_before)
 
     def _close(self) -> None:
-        """Hide, and restore the focus."""
+        """Hide the prompt and restore the previous focus."""
         self._show(False)
         if self._focused_before is not None and self._focused_before.is_attached:
             self.screen.set_focus(self._focused_before)
 
     def action_recall(self, by: int) -> None:
-        """Show a line entered earlier, or the one that was being typed."""
+        """Move through the history, preserving the line being typed."""
         self._lines[self._place] = self.query_one(Field).value
         self._place = min(max(0, self._place + by), len(self._lines) - 1)
         self._fill(self._lines[self._place])

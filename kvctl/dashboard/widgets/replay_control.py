@@ -1,4 +1,4 @@
-"""Where a replay is: its progress in words, and a bar with what happened."""
+"""Replay controls: playback speed, position text and a seek bar with highlights."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ def change_speed(feed: ReplayFeed, steps: int) -> None:
 
 
 def progress_text(feed: ReplayFeed) -> str:
-    """`0:35/2:10 x2`, and whether it is paused."""
+    """Format the position and speed, such as `0:35/2:10 x2`, adding "paused" or "ended"."""
     recording = feed.recording
-    shown = _minutes(feed.position_ms - recording.began_ms)
-    text = f"{shown}/{_minutes(recording.ended_ms - recording.began_ms)} x{feed.speed:g}"
+    position = _minutes(feed.position_ms - recording.began_ms)
+    text = f"{position}/{_minutes(recording.ended_ms - recording.began_ms)} x{feed.speed:g}"
     if feed.paused:
         return f"{text} paused"
     return f"{text} ended" if feed.ended else text
@@ -41,43 +41,40 @@ MARKS = {
     Moment.FAULT: (sign_of(Condition.CUT)[0], BAD),
     Moment.AWAY: (sign_of(Condition.DOWN)[0], BAD),
 }
-"""The mark of each kind of moment, and its style. The help explains them."""
+"""The symbol and style of each kind of highlight, as listed in the help's legend."""
 
 
 class ReplayBar(TextPane):
-    """The recording from its beginning to its end, with marks where something happened.
-
-    A click jumps there.
-    """
+    """A clickable seek bar that spans the recording and marks its highlights."""
 
     class Jumped(Message):
-        """The replay stands elsewhere."""
+        """A message posted after a click has changed the playback position."""
 
     def __init__(self, feed: ReplayFeed) -> None:
         super().__init__(id="replay-bar")
         self._feed = feed
 
     def paint(self) -> None:
-        """A line as wide as the screen; the present moment is reversed."""
+        """Draw the bar across the screen, with the current position in reverse video."""
         recording, width = self._feed.recording, self.app.size.width
         length_ms = max(1, recording.ended_ms - recording.began_ms)
 
-        def cell_of(at_ms: int) -> int:
+        def cell_at(at_ms: int) -> int:
             return (at_ms - recording.began_ms) * (width - 1) // length_ms
 
         marks: dict[int, Moment] = {}
-        for at_ms, moment in recording.moments:
-            cell = cell_of(at_ms)
-            marks[cell] = max(moment, marks.get(cell, moment))
-        here = cell_of(self._feed.position_ms)
+        for at_ms, highlight in recording.moments:
+            cell = cell_at(at_ms)
+            marks[cell] = max(highlight, marks.get(cell, highlight))
+        current = cell_at(self._feed.position_ms)
         line = Text()
         for cell in range(width):
-            sign, style = MARKS[marks[cell]] if cell in marks else (LINE, DIM)
-            line.append(sign, f"{style} reverse" if cell == here else style)
+            symbol, style = MARKS[marks[cell]] if cell in marks else (LINE, DIM)
+            line.append(symbol, f"{style} reverse" if cell == current else style)
         self.show(line)
 
     def on_click(self, event: Click) -> None:
-        """Jump to the moment that is shown there."""
+        """Seek to the clicked position."""
         recording = self._feed.recording
         length_ms = recording.ended_ms - recording.began_ms
         self._feed.seek(recording.began_ms + length_ms * event.x // max(1, self.size.width - 1))

@@ -1,12 +1,12 @@
-"""The ring by health: dim if fully served, amber if an owner is missing, red if requests fail.
+"""The token ring, colored by health: dim if healthy, amber if degraded, red if requests fail.
 
-The ranges of the selected node are bright, and have its colour if they are healthy. Ranges that
-move to other owners are a band at the end of each arc, which shrinks as the copies arrive. A
-character cell has two pixels. Without colours, each cell shows the sign of the owner, `~` if an
-owner is missing, `!` if requests fail, or `>` if the range moves.
+The selected node's ranges are bright, and use the node's color if they are healthy. Ranges that are
+being streamed form a band at the end of each arc, which shrinks as streaming progresses. Each
+character cell has two pixels. Without colors, a cell shows its node's symbol, `~` if a replica is
+missing, `!` if requests fail, or `>` if the range is moving.
 
-The middle names a key or the last operation. Its partition is white, and lines lead from there or
-from the coordinator to the nodes involved.
+The center names the located key or the latest request. The key's range is white, and lines lead
+from that range or from the coordinator to the nodes involved.
 """
 
 from __future__ import annotations
@@ -35,21 +35,21 @@ from kvctl.dashboard.widgets.glyphs import MARK, color_of_node, sign_of_node
 from kvctl.text.width import cut, cut_middle, steady, width_of
 
 STRIP_HEIGHT_MAX = 3
-"""A lower pane shows the ring as a strip."""
+"""The height below which the ring is drawn as a horizontal strip."""
 _INK = "#000000"
 MARK_REACH = 0.006
-"""Reach of a mark to each side, as a fraction of the ring."""
+"""How far the highlight extends to each side of its range, as a fraction of the ring."""
 
 SERVED = ("#2c3a49", "#394a5c")
-"""Alternating colours of fully served ranges, to separate neighbouring owners."""
+"""Alternating colors for healthy ranges, which distinguish adjacent nodes' arcs."""
 _TROUBLED = {Service.DEGRADED: ("#8f6a14", "#f5b82e"), Service.BROKEN: ("#b3261e", "#ff5449")}
-"""Colours for other nodes, and for the selected one."""
+"""The colors of unhealthy ranges, for unselected nodes and for the selected node."""
 _TROUBLED_SIGNS = {Service.DEGRADED: "~", Service.BROKEN: "!"}
 _MOVING, _MOVING_SIGN = "#a3b2c4", ">"
 
 
 class Label(NamedTuple):
-    """A text inside the ring, at a position of the ring."""
+    """A label drawn inside the ring, next to a ring position."""
 
     position: float
     text: str
@@ -57,7 +57,7 @@ class Label(NamedTuple):
 
 
 class Line(NamedTuple):
-    """A line inside the ring, between two positions of the ring."""
+    """A line drawn inside the ring between two ring positions."""
 
     start: float
     end: float
@@ -65,54 +65,54 @@ class Line(NamedTuple):
 
 
 class Inside(NamedTuple):
-    """What is drawn inside the ring."""
+    """The text and lines drawn inside the ring."""
 
     middle: tuple[tuple[str, str], ...] = ()
-    """Lines in the middle, each with its style; below a strip they form one row."""
+    """The (text, style) lines at the center. Below a strip, they are joined into one row."""
     labels: tuple[Label, ...] = ()
     lines: tuple[Line, ...] = ()
 
 
 class RingPicture(NamedTuple):
-    """The content of a ring pane."""
+    """Everything that a `RingPane` draws."""
 
     arcs: Arcs | None = None
-    """None until the ring is known."""
+    """The layout of the ranges, or None until the ring is known."""
     places: Mapping[str, int] = {}
-    """Node → its index in the configuration."""
+    """Each node's index in the configuration."""
     in_signs: bool = False
-    """Whether it is drawn with signs instead of blocks."""
+    """Whether to draw plain symbols instead of colored blocks."""
     health: tuple[Service, ...] = ()
-    """The health of every partition."""
+    """The health of each range."""
     moving: frozenset[int] = frozenset()
-    """Partitions that are still moving to other owners."""
+    """The ranges that are still being streamed to new replicas."""
     selected: str = ""
     """The node whose ranges are bright."""
     marked: int | None = None
-    """The partition of the key or operation shown."""
+    """The range of the displayed key or request."""
     inside: Inside = Inside()
     way: str = ""
-    """The lines in words, for a strip."""
+    """A text version of the overlay's lines, shown below a strip."""
 
 
 class RingPane(Widget):
-    """Draws a `RingPicture`."""
+    """A widget that draws a `RingPicture`."""
 
     DEFAULT_CSS = "RingPane { background: $background; }"
     picture = reactive(RingPicture())
     _drawn, _room = RingPicture(), Size(0, 0)
-    """The picture and the size of the line that is drawn: Textual looks both up at length."""
+    """Copies of the picture and size for the current line, because Textual's lookups are slow."""
 
     def render_line(self, y: int) -> Strip:
-        """One line of the raster, or of the strip."""
+        """Draw one line of the ring, or of the strip if the pane is too short."""
         self._drawn, self._room = self.picture, self.size
         (width, height), base = self._room, self.visual_style.rich_style
         if self.picture.arcs is None:
             return Strip.blank(width, base)
         if height >= STRIP_HEIGHT_MAX:
-            inside = drawn_inside(self.picture.inside, width, height)
+            overlay = drawn_inside(self.picture.inside, width, height)
             segments = [
-                inside[x, y] if (x, y) in inside else self._cell(upper, lower)
+                overlay[x, y] if (x, y) in overlay else self._cell(upper, lower)
                 for x, (upper, lower) in enumerate(ring_raster(width, height)[y])
             ]
         else:
@@ -120,14 +120,14 @@ class RingPane(Widget):
         return Strip(segments).adjust_cell_length(width, base).apply_style(base)
 
     def _words(self, width: int) -> list[Segment]:
-        """The lines of the middle in one row, as far as they fit."""
-        segments, left = [], width
+        """Return as much of the caption as fits in one row."""
+        segments, remaining = [], width
         name, *others = self.picture.inside.middle or (("", ""),)
         for text, style in (name, (self.picture.way, ""), *others):
-            shown = cut(steady(text), left)
-            segments.append(Segment(f"{shown}  ", Style.parse(style)))
-            left -= width_of(shown) + 2
-            if left <= 0:
+            visible = cut(steady(text), remaining)
+            segments.append(Segment(f"{visible}  ", Style.parse(style)))
+            remaining -= width_of(visible) + 2
+            if remaining <= 0:
                 break
         return segments
 
@@ -143,33 +143,33 @@ class RingPane(Widget):
         return _block("▀", color, self._look(lower)[0])
 
     def _sign_cell(self, position: float) -> Segment:
-        """One character, reversed if marked."""
-        color, sign = self._look(position)
-        return Segment(sign, Style(color=color, reverse=self._is_marked(position)))
+        """Return the symbol at `position`, in reverse video if it is highlighted."""
+        color, symbol = self._look(position)
+        return Segment(symbol, Style(color=color, reverse=self._is_marked(position)))
 
     def _strip_line(self, width: int) -> list[Segment]:
         if self._drawn.in_signs:
             return [self._sign_cell(position) for position in ring_strip(width)]
-        # Two positions to a cell, as left and right half blocks.
+        # Each cell shows two positions, as its left and right half.
         colors = [self._look(position)[0] for position in ring_strip(2 * width)]
         cells = [
             _block("▌", left, right) for left, right in zip(colors[::2], colors[1::2], strict=True)
         ]
-        taken = set[int]()
+        occupied = set[int]()
         for position, label, _ in self.picture.inside.labels:
             text = steady(label)
             length = width_of(text)
             first = min(max(0, round(position * width - length / 2)), width - length)
-            # A cell on each side separates it from the next name.
-            if first < 0 or taken.intersection(range(first - 1, first + length + 1)):
+            # Labels need a gap of one cell on each side.
+            if first < 0 or occupied.intersection(range(first - 1, first + length + 1)):
                 continue
-            taken.update(range(first, first + length))
-            ground = colors[2 * first]
-            style = Style(color=_INK if ground == MARK else MARK, bgcolor=ground, bold=True)
+            occupied.update(range(first, first + length))
+            background = colors[2 * first]
+            style = Style(color=_INK if background == MARK else MARK, bgcolor=background, bold=True)
             cells[first : first + length] = [Segment(text, style), *[Segment("")] * (length - 1)]
         return cells
 
-    # ------------------------------------------------------------ what lies where
+    # ------------------------------------------------------------ pixel lookup
 
     def _is_marked(self, position: float) -> bool:
         arcs, marked = self._drawn.arcs, self._drawn.marked
@@ -180,55 +180,57 @@ class RingPane(Widget):
         return min(distance, 1 - distance) <= reach
 
     def _look(self, position: float) -> tuple[str, str]:
-        """The colour and the sign of a pixel: those of the least healthy partition there, so that
-        no trouble is hidden."""
+        """Return the color and symbol of a pixel's least healthy range, so no problem is hidden."""
         picture, arcs = self._drawn, self._drawn.arcs
         assert arcs is not None
         count = len(arcs.order)
-        # A strip has two pixels per column, and the circle of a raster has about pi.
+        # A strip has two pixels per column, and a ring's circumference has about pi.
         span = max(1, count // max(2 * self._room.width, 1))
         first = min(partition_at(position, count), count - span)
         partition = min(arcs.order[first : first + span], key=picture.health.__getitem__)
         owner, health = arcs.owners[partition], picture.health[partition]
-        place, is_selected = picture.places.get(owner, 0), owner == picture.selected
-        color = color_of_node(place) if is_selected else SERVED[place % 2]
-        sign = sign_of_node(place)
+        index, is_selected = picture.places.get(owner, 0), owner == picture.selected
+        color = color_of_node(index) if is_selected else SERVED[index % 2]
+        symbol = sign_of_node(index)
         if health is not Service.FULL:
-            color, sign = _TROUBLED[health][is_selected], _TROUBLED_SIGNS[health]
+            color, symbol = _TROUBLED[health][is_selected], _TROUBLED_SIGNS[health]
         elif partition in picture.moving:
-            color, sign = _MOVING, _MOVING_SIGN
-        return MARK if self._is_marked(position) else color, sign
+            color, symbol = _MOVING, _MOVING_SIGN
+        return MARK if self._is_marked(position) else color, symbol
 
 
 @lru_cache(maxsize=512)
 def _block(sign: str, color: str, ground: str | None = None) -> Segment:
-    """A cell with one or two colours. Cached, because a ring has few."""
+    """Return a cell with one or two colors. Cached because a ring uses few combinations."""
     return Segment(sign, Style(color=color, bgcolor=ground))
 
 
 @lru_cache(maxsize=4)
 def drawn_inside(inside: Inside, width: int, height: int) -> Mapping[tuple[int, int], Segment]:
-    """(column, row) → what is there: the lines, then the text in the middle over them, then the
-    labels that fit beside it."""
+    """Return the overlay's segments by (column, row).
+
+    Lines are drawn first, then the caption over them, and then the labels that fit around the
+    caption.
+    """
     cells = dict[tuple[int, int], Segment]()
     for start, end, style in inside.lines:
         for cell, dots in inner_line(start, end, width, height):
             cells[cell] = Segment(dots, Style.parse(style))
     texts = []
     top = (height - len(inside.middle)) // 2
-    for y, (said, style) in enumerate(inside.middle, top):
-        text = cut_middle(steady(said), width)
+    for y, (line, style) in enumerate(inside.middle, top):
+        text = cut_middle(steady(line), width)
         texts.append((((width - width_of(text)) // 2, y), text, style))
     for position, label, style in inside.labels:
         text = steady(label)
         texts.append((inner_label(position, width_of(text), width, height), text, style))
-    taken = set[tuple[int, int]]()
+    occupied = set[tuple[int, int]]()
     for (x, y), text, style in texts:
-        place = {(x + after, y) for after in range(width_of(text))}
-        if place & taken:
+        span = {(x + offset, y) for offset in range(width_of(text))}
+        if span & occupied:
             continue
-        taken |= place
-        # The first cell has the whole text; the cells after it are empty.
-        cells.update(dict.fromkeys(place, Segment("")))
+        occupied |= span
+        # The first cell holds the entire text, and the cells that it covers are empty.
+        cells.update(dict.fromkeys(span, Segment("")))
         cells[x, y] = Segment(text, Style.parse(style))
     return cells

@@ -1,9 +1,8 @@
-"""Siblings side by side: a column for each version, its clock as bars, its value below.
+"""Siblings side by side, each in a column with its vector clock as bars and its value below.
 
-Differences between the versions are highlighted.
-
-People choose a version by what they see here. So values are wrapped without loss. If a value does
-not fit, the last line says how much is missing.
+Differences between the values are highlighted. Users choose a sibling based on this display, so
+values are wrapped rather than clipped. If a value still does not fit, the last line says how much
+is missing.
 """
 
 from __future__ import annotations
@@ -32,97 +31,97 @@ COLUMN_WIDTH_MIN = 24
 BRIEF_WIDTH = 24
 DIFFERENT = f"bold {WARN}"
 ONLY_HERE = " own write"
-"""Behind the clock entry with a write that no other version has seen."""
+"""The label after the clock entry whose write no other sibling has seen."""
 _NAME_WIDTH = 7
 
 Pieces = list[tuple[str, str]]
-"""Pieces of text with their styles."""
+"""A line as a list of (text, style) pairs."""
 
 
 def sibling_lines(
     conflict: KeyConflict, chosen: int, width: int, height: int, at_ms: int = 0
 ) -> list[Text]:
-    """The versions of a key in at most `height` lines of `width` cells.
+    """Render a key's siblings in at most `height` lines of `width` cells.
 
-    `chosen`: the index of the selected version. Ages are relative to `at_ms`.
+    `selected` is the index of the selected sibling. Ages are relative to `at_ms`.
     """
-    fitting = max(1, min(len(conflict.versions), width // (COLUMN_WIDTH_MIN + 1)))
-    first = min(max(0, chosen - fitting + 1), len(conflict.versions) - fitting)
-    places = range(first, first + fitting)
-    column = (width - fitting + 1) // fitting
+    visible = max(1, min(len(conflict.versions), width // (COLUMN_WIDTH_MIN + 1)))
+    first = min(max(0, chosen - visible + 1), len(conflict.versions) - visible)
+    indexes = range(first, first + visible)
+    column_width = (width - visible + 1) // visible
     past = " ".join(
         f"{node}:{count}" for node, count in sorted(common_past(conflict).items()) if count
     )
-    head = Text(end="")
-    head.append(cut_middle(steady(conflict.key), width // 2, ELLIPSIS), "bold")
-    head.append(f"  {len(conflict.versions)} siblings, common history ", DIM)
-    head.append(past or "none")
-    if fitting < len(conflict.versions):
-        head.append(f"  showing {first + 1}-{first + fitting}", WARN)
+    heading = Text(end="")
+    heading.append(cut_middle(steady(conflict.key), width // 2, ELLIPSIS), "bold")
+    heading.append(f"  {len(conflict.versions)} siblings, common history ", DIM)
+    heading.append(past or "none")
+    if visible < len(conflict.versions):
+        heading.append(f"  showing {first + 1}-{first + visible}", WARN)
     rows = max(1, height - 1)
     shared = shared_parts(conflict)
     columns = []
-    for place in places:
-        version = conflict.versions[place]
-        lines = _clock_lines(conflict, place, place == chosen, column)
+    for index in indexes:
+        version = conflict.versions[index]
+        lines = _clock_lines(conflict, index, index == chosen, column_width)
         lines.append([(_origin_text(version, at_ms), DIM)])
-        lines.append([(LINE * column, DIM)])
-        lines += _value_lines(version, column, shared)
+        lines.append([(LINE * column_width, DIM)])
+        lines += _value_lines(version, column_width, shared)
         columns.append(_fitted(lines, rows, version))
-    return [head, *(_row(lines, column) for lines in zip_longest(*columns, fillvalue=[]))]
+    return [heading, *(_row(lines, column_width) for lines in zip_longest(*columns, fillvalue=[]))]
 
 
 def brief(version: VersionSeen) -> str:
-    """A version's value for a table: the whole value, or its beginning and its size."""
+    """Return a sibling's value for a table cell, or its beginning and size if it is long."""
     if version.value is None:
         return "(deleted)"
-    # The visible characters, and one more to detect a cut.
-    shown = steady(version.value[: BRIEF_WIDTH + 1])
-    if width_of(shown) <= BRIEF_WIDTH and len(version.value) <= BRIEF_WIDTH:
-        return shown
-    return f"{cut(shown + ' ', BRIEF_WIDTH, ELLIPSIS)}{_size_text(version)}"
+    # Take one more character than fits, to detect truncation.
+    text = steady(version.value[: BRIEF_WIDTH + 1])
+    if width_of(text) <= BRIEF_WIDTH and len(version.value) <= BRIEF_WIDTH:
+        return text
+    return f"{cut(text + ' ', BRIEF_WIDTH, ELLIPSIS)}{_size_text(version)}"
 
 
 def _row(lines: tuple[Pieces, ...], column: int) -> Text:
-    """One line of every column, each cut or padded to its width."""
+    """Join one line from each column, truncating or padding each to the column width."""
     row = Text(end="")
-    for place, line in enumerate(lines):
-        if place:
+    for index, line in enumerate(lines):
+        if index:
             row.append(SEPARATOR, DIM)
-        left = column
+        remaining = column
         for piece, style in line:
-            shown = cut(piece, left)
-            row.append(shown, style)
-            left -= width_of(shown)
-        row.append(" " * left)
+            visible = cut(piece, remaining)
+            row.append(visible, style)
+            remaining -= width_of(visible)
+        row.append(" " * remaining)
     return row
 
 
 def _fitted(lines: list[Pieces], rows: int, version: VersionSeen) -> list[Pieces]:
-    """At most `rows` lines; the last says how many are missing."""
+    """Truncate to `rows` lines, using the last line to say how many were omitted."""
     if len(lines) <= rows:
         return lines
-    told = f"{ELLIPSIS} {len(lines) - rows + 1} more lines ({_size_text(version)} total)"
-    return [*lines[: rows - 1], [(told, WARN)]]
+    note = f"{ELLIPSIS} {len(lines) - rows + 1} more lines ({_size_text(version)} total)"
+    return [*lines[: rows - 1], [(note, WARN)]]
 
 
 def _origin_text(version: VersionSeen, at_ms: int) -> str:
-    """Coordinator, age and size."""
+    """Describe a sibling's coordinator, age and size."""
     age = f", {age_text(max(0, at_ms - version.written_ms))} ago" if version.written_ms else ""
     return steady(f"via {version.dot[0]}{age}, {_size_text(version)}")
 
 
 def _clock_lines(conflict: KeyConflict, place: int, is_chosen: bool, width: int) -> list[Pieces]:
     version = conflict.versions[place]
-    head = steady(f" {version.dot[0]}:{version.dot[1]} ")
+    heading = steady(f" {version.dot[0]}:{version.dot[1]} ")
     style = "bold reverse" if is_chosen else "bold"
-    lines: list[Pieces] = [[((">" if is_chosen else " "), "bold"), (head, style)]]
-    signs = (FULL, "◆", EMPTY)
+    lines: list[Pieces] = [[((">" if is_chosen else " "), "bold"), (heading, style)]]
+    glyphs = (FULL, "◆", EMPTY)
     for entry in clock_of(conflict, place):
         count = f"{entry.counter:>5} "
         bar_width = max(3, width - _NAME_WIDTH - len(count) - len(ONLY_HERE) - 1)
         line: Pieces = [(fitted(steady(entry.node), _NAME_WIDTH), ""), (count, "")]
-        line.append((bar(entry, bar_width, signs), BAD if entry.breaks_dominance else OK))
+        line.append((bar(entry, bar_width, glyphs), BAD if entry.breaks_dominance else OK))
         if entry.breaks_dominance:
             line.append((ONLY_HERE, f"bold {BAD}"))
         lines.append(line)
@@ -136,20 +135,20 @@ def _value_lines(version: VersionSeen, width: int, shared: SharedParts) -> list[
     if version.enc != "utf-8":
         lines.append([("binary value (base64):", DIM)])
     for line in version.value.split("\n"):
-        begin, end = (len(steady(line[:place])) for place in shared.difference(line))
-        at = 0
+        begin, end = (len(steady(line[:index])) for index in shared.difference(line))
+        offset = 0
         for piece in wrapped(steady(line), width):
-            low, high = (min(max(place - at, 0), len(piece)) for place in (begin, end))
+            low, high = (min(max(index - offset, 0), len(piece)) for index in (begin, end))
             parts = ((piece[:low], ""), (piece[low:high], DIFFERENT), (piece[high:], ""))
             lines.append([part for part in parts if part[0]])
-            at += len(piece)
+            offset += len(piece)
     if version.is_cut:
-        told = f"{ELLIPSIS} truncated ({_size_text(version)} total)"
-        lines.append([(told, WARN)])
+        note = f"{ELLIPSIS} truncated ({_size_text(version)} total)"
+        lines.append([(note, WARN)])
     return lines
 
 
 def _size_text(version: VersionSeen) -> str:
-    """The size of the whole value."""
+    """Format the size of the full value."""
     size = version.size_bytes
     return "unknown size" if size is None else bytes_text(size)

@@ -1,11 +1,11 @@
-"""Tables that sort their rows, or follow new ones.
+"""Tables that sort their rows or follow new ones.
 
-`SortedTable`: `o` goes from column to column, then back to the original order. `O` reverses the
-order. A click on a heading sorts by it. Numbers may have units (`1.5ms`, `12k`, `48M`), and the
-largest come first. The heading says in which order: `RTT▼` has the largest first, `NODE▲` the
-smallest.
+In a `SortedTable`, `o` cycles through the sort columns and back to the original order, `O` reverses
+the order, and clicking a heading sorts by that column. Numbers may have units (`1.5ms`, `12k`,
+`48M`) and sort in descending order by default. The heading shows the direction: `RTT▼` is
+descending, and `NODE▲` is ascending.
 
-`HeadTable` follows new rows at its top; `TailTable` at its end, until somebody looks back.
+`HeadTable` follows new rows at the top and `TailTable` at the bottom, until the user moves away.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _UNITS = {"ms": 1e-3, "m": 60, "h": 3600, "k": 1e3, "K": 2**10, "M": 2**20, "G":
 
 
 def sort_value(text: str) -> tuple[float, tuple[str, int, str]]:
-    """The sort key of a cell: its number, or -1 and its text."""
+    """Return a cell's sort key: its numeric value, or -1 and its text if it is not a number."""
     found = _NUMBER.fullmatch(text.strip())
     if found is None:
         return -1.0, natural_order(text)
@@ -34,7 +34,7 @@ def sort_value(text: str) -> tuple[float, tuple[str, int, str]]:
 
 
 class SortedTable(FixedTable):
-    """Shows rows in the chosen order."""
+    """A table that the user can sort by any titled column."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("o", "sort", "sort by the next column", show=False),
@@ -42,50 +42,50 @@ class SortedTable(FixedTable):
     ]
 
     sorted_by = ""
-    """The title of a column; "": the original order."""
+    """The title of the sort column, or "" for the original order."""
     _is_turned = False
     _given: tuple[Sequence[Column], Sequence[Row], str] = ((), (), "")
 
     def show(self, columns: Sequence[Column], rows: Sequence[Row], empty: str = "") -> None:
-        """Show these rows in the chosen order."""
+        """Display `rows` in the current sort order."""
         self._given = columns, rows, empty
         titles = [column.title for column in columns]
         ordered = list(rows)
         if self.sorted_by and self.sorted_by in titles:
-            place = titles.index(self.sorted_by)
+            index = titles.index(self.sorted_by)
             ordered.sort(
-                key=lambda row: sort_value(row.cells[place].text),
-                reverse=self._falls(columns[place]),
+                key=lambda row: sort_value(row.cells[index].text),
+                reverse=self._falls(columns[index]),
             )
         elif self._is_turned:
             ordered.reverse()
         super().show(columns, ordered, empty)
 
     def _falls(self, column: Column) -> bool:
-        """Whether the largest come first, if the table is sorted by this column."""
+        """Return True if sorting by `column` would put the largest values first."""
         return column.right != self._is_turned
 
     @property
     def heads(self) -> tuple[Cell, ...]:
-        """The headings; that of the sort column is marked, and says the order."""
+        """The header cells, with the sort column highlighted and its direction shown."""
         return tuple(
             self._marked(column) if column.title and column.title == self.sorted_by else cell
             for column, cell in zip(self.columns, super().heads, strict=True)
         )
 
     def _marked(self, column: Column) -> Cell:
-        """The sign is right after the title, which may end where its column ends."""
-        sign = "▲▼"[self._falls(column)]
+        """Return the heading with a sort arrow, placed in the column gap if there is no room."""
+        arrow = "▲▼"[self._falls(column)]
         if column.right or len(column.title) >= column.width:
-            return Cell(column.title, "reverse", after=sign)
-        return Cell(column.title + sign, "reverse")
+            return Cell(column.title, "reverse", after=arrow)
+        return Cell(column.title + arrow, "reverse")
 
     def action_sort(self) -> None:
-        """Sort by the next column with a title; after the last one, restore the original order."""
-        shown = (one for one, width in zip(self.columns, self.widths, strict=True) if width)
-        choices = ["", *(column.title for column in shown if column.title)]
-        place = choices.index(self.sorted_by) if self.sorted_by in choices else 0
-        self._sort(choices[(place + 1) % len(choices)])
+        """Sort by the next titled column, or restore the original order after the last one."""
+        visible = (col for col, width in zip(self.columns, self.widths, strict=True) if width)
+        choices = ["", *(column.title for column in visible if column.title)]
+        index = choices.index(self.sorted_by) if self.sorted_by in choices else 0
+        self._sort(choices[(index + 1) % len(choices)])
 
     def action_turn(self) -> None:
         """Reverse the order."""
@@ -97,11 +97,11 @@ class SortedTable(FixedTable):
         self.refresh()
 
     def on_click(self, event: Click) -> None:
-        """A click on a heading sorts by it; a second click reverses the order."""
+        """Sort by the clicked heading, or reverse the order on a second click."""
         x, y = event.get_content_offset_capture(self)
         ends = accumulate(width + 1 for width in self.widths)
         x += self.scroll_offset.x
-        clicked = (one for one, end in zip(self.columns, ends, strict=True) if x < end)
+        clicked = (col for col, end in zip(self.columns, ends, strict=True) if x < end)
         column = next(clicked, None) if y == 0 else None
         if column is not None and column.title:
             self._sort(
@@ -110,11 +110,13 @@ class SortedTable(FixedTable):
 
 
 class HeadTable(SortedTable):
-    """The newest row is first, and stays in sight until the cursor moves down: a cursor on the
-    first row stays there, and not on the row that was first."""
+    """A table with the newest row first.
+
+    A cursor on the first row stays at the top as new rows arrive, until the user moves it down.
+    """
 
     def show(self, columns: Sequence[Column], rows: Sequence[Row], empty: str = "") -> None:
-        """Show these rows in the chosen order."""
+        """Display `rows`, keeping the cursor at the top if it was there."""
         is_at_top = self.cursor_place <= 0
         super().show(columns, rows, empty)
         if is_at_top and self.cursor_place > 0:
@@ -123,30 +125,31 @@ class HeadTable(SortedTable):
 
 
 class TailTable(FixedTable):
-    """The newest row is last. Going to the end, with the cursor or the mouse, follows again."""
+    """A table that follows its last row, and resumes when the user returns to the bottom."""
 
     follows = True
 
     def show(self, columns: Sequence[Column], rows: Sequence[Row], empty: str = "") -> None:
-        """Show these rows, and scroll to the last one while following.
+        """Display `rows`, and scroll to the last one if the table is following.
 
-        A table without a scroll bar cannot scroll, and the bar appears only with the next refresh.
+        The scroll is repeated after the next refresh, because a table cannot scroll until its
+        scroll bar appears.
         """
         super().show(columns, rows, empty)
         self.follow()
         self.call_after_refresh(self.follow)
 
     def follow(self) -> None:
-        """Go to the newest row, unless somebody has looked back."""
-        is_there = (
+        """Move to the newest row, unless the user has scrolled back."""
+        is_at_end = (
             self.rows and self.cursor_key == self.rows[-1].key and self.is_vertical_scroll_end
         )
-        if self.follows and self.rows and not is_there:
+        if self.follows and self.rows and not is_at_end:
             self.has_strayed = True
             self.move_to(self.rows[-1].key)
 
     def on_mouse_scroll_up(self) -> None:
-        """Stay where somebody reads. The base class scrolls after this."""
+        """Stop following while the user scrolls. The base class's handler runs after this one."""
         self.follows = False
         self.call_after_refresh(self._note_place)
 
@@ -156,10 +159,10 @@ class TailTable(FixedTable):
         self.follows = self.scroll_target_y >= self.max_scroll_y
 
     def on_resize(self) -> None:
-        """Keep the newest row visible after a change of size."""
+        """Keep the newest row visible after a resize."""
         self.call_after_refresh(self.follow)
 
     def action_move(self, by: int) -> None:
-        """Move the cursor; at the end it follows again."""
+        """Move the cursor, and resume following if it reaches the last row."""
         super().action_move(by)
         self.follows = self.cursor_place == len(self.rows) - 1

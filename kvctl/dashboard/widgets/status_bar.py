@@ -1,9 +1,10 @@
-"""The last message: a sentence, the equivalent command, and a hint.
+"""The status bar, which shows the latest message, its equivalent command and a hint.
 
     killed n2  [kvctl kill n2]  press U to undo
 
-A command is shown completely or not at all, because half of a command may be another one. So a long
-message takes several lines, and a command that is longer than a line is left out.
+A command is shown in full or not at all, because a truncated command could be a different valid
+command. A long message therefore takes several lines, and a command that is wider than the screen
+is omitted.
 """
 
 from __future__ import annotations
@@ -16,13 +17,13 @@ from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.width import steady, width_of
 
 SHOWN_S = 30.0
-"""Long enough to copy a command."""
+"""How long a message is shown, which is long enough to copy its command."""
 COMMAND_IS_LONG = "[command too long to show]"
 _GAP = "  "
 
 
 class NoticeLine(WrappedText):
-    """The line above the keys."""
+    """The message area above the key hints."""
 
     DEFAULT_CSS = "NoticeLine { min-height: 1; max-height: 5; }"
 
@@ -40,7 +41,7 @@ class NoticeLine(WrappedText):
         *,
         stays: bool = False,
     ) -> None:
-        """Show a message; unless it `stays`, only for a while."""
+        """Show a message. It expires after `MESSAGE_TIMEOUT_S` unless `sticky` is set."""
         if self._expires is not None:
             self._expires.stop()
         self._expires = None if stays else self.set_timer(SHOWN_S, self._clear)
@@ -56,7 +57,7 @@ class NoticeLine(WrappedText):
 
 
 def notice_lines(sentence: str, style: str, hint: str, command: str, *, width: int) -> list[Text]:
-    """One line if all has room there; else the command has one of its own, which is not wrapped."""
+    """Lay out a message on one line if it fits, or else put the command unwrapped on a new line."""
     bracketed = f"[{command}]" if command else ""
     if width_of(bracketed) > width:
         bracketed = COMMAND_IS_LONG

@@ -1,7 +1,8 @@
-"""What is drawn on terminals that have only 16 colours, or only ASCII characters.
+"""Output filters for terminals that support only 16 colors or only ASCII.
 
-The ground of the first may be dark or light, and nobody can ask. Yellow cannot be read on white,
-nor blue on black. So everything has a black ground of its own, and dark blue becomes bright blue.
+A 16-color terminal may have a dark or a light background, and the dashboard cannot detect which.
+Yellow is unreadable on white, and so is blue on black. Everything is therefore drawn on an explicit
+black background, and dark blue is replaced by bright blue.
 """
 
 from __future__ import annotations
@@ -26,32 +27,32 @@ _ASCII = str.maketrans(
         **dict.fromkeys(map(chr, range(0x2800, 0x2900)), "."),  # lines inside the ring
     }
 )
-"""What is drawn here or by Textual → a character that looks like it."""
+"""ASCII look-alikes for the characters that the dashboard and Textual draw."""
 
 
 class OnBlack(LineFilter):
-    """Replaces the terminal's default colours by white on black."""
+    """A filter that replaces the terminal's default colors with white on black."""
 
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:
-        """The same texts in colours that can be read."""
+        """Return the segments with readable colors."""
         return [Segment(text, _on_black(style or Style.null())) for text, style, _ in segments]
 
 
 class InAscii(LineFilter):
-    """Replaces signs and lines by ASCII characters."""
+    """A filter that replaces symbols and box-drawing characters with ASCII."""
 
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:
-        """The same segments, each as wide as before."""
+        """Return the segments in ASCII, with their widths unchanged."""
         return [segment._replace(text=segment.text.translate(_ASCII)) for segment in segments]
 
 
 @lru_cache(maxsize=4096)
 def _on_black(style: Style) -> Style:
-    color, ground = style.color, style.bgcolor
+    color, background = style.color, style.bgcolor
     if color is None or color.is_default:
         color = _WHITE
     elif color.number == _BLUE:
         color = _BRIGHT_BLUE
-    if ground is None or ground.is_default:
-        ground = _BLACK
-    return style + Style(color=color, bgcolor=ground)
+    if background is None or background.is_default:
+        background = _BLACK
+    return style + Style(color=color, bgcolor=background)

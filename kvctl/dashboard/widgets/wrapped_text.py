@@ -1,8 +1,8 @@
-"""Lines of text, wrapped or cut; and text made safe to draw.
+"""Widgets for wrapped or truncated text, and escaping that makes text safe to draw.
 
-Keys, values, names and logs may contain any character. Some control the terminal, some break lines,
-and some have an unknown width (`kvctl.text.width`). Every widget that shows text shows these
-characters as codes: `steady_text`.
+Keys, values, names and logs may contain any character, including terminal controls, line breaks and
+characters of unknown width (see `kvctl.text.width`). Every widget that displays text shows such
+characters as escape codes, using `escape_line`.
 """
 
 from __future__ import annotations
@@ -14,28 +14,29 @@ from kvctl.text.width import steady
 
 
 def steady_text(line: Text) -> Text:
-    """A line with codes for characters that cannot be drawn; the same object if there are none."""
+    """Escape undrawable characters, keeping styles. Return `line` itself if it has none."""
     plain = line.plain
-    shown = steady(plain)
-    if shown == plain:
+    escaped = steady(plain)
+    if escaped == plain:
         return line
-    # The form of a character depends only on the text before it, so each prefix can be converted.
+    # A character's escaped form depends only on the text before it, so each span offset can be
+    # mapped by escaping its prefix.
     spans = [
         Span(len(steady(plain[: span.start])), len(steady(plain[: span.end])), span.style)
         for span in line.spans
     ]
-    return Text(shown, line.style, end=line.end, spans=spans)
+    return Text(escaped, line.style, end=line.end, spans=spans)
 
 
 class WrappedText(Static):
-    """Shows lines without markup. They break only where they are wrapped."""
+    """A widget that shows escaped, word-wrapped lines without interpreting markup."""
 
     def __init__(self, *lines: str | Text, id: str | None = None) -> None:
         self._shown = _joined(lines)
         super().__init__(self._shown, id=id, markup=False)
 
     def show(self, *lines: str | Text, layout: bool = True) -> None:
-        """Show these lines, if they are others. `layout` False: the height stays the same."""
+        """Display `lines` if they have changed. Pass `layout=False` if the height is fixed."""
         text = _joined(lines)
         if text != self._shown:
             self._shown = text
@@ -48,14 +49,14 @@ class WrappedText(Static):
 
 
 class TextPane(WrappedText):
-    """Shows a line of text for each of its own. What is longer is cut."""
+    """A text widget that truncates long lines instead of wrapping them."""
 
     DEFAULT_CSS = """
     TextPane { height: 1; background: $background; text-wrap: nowrap; text-overflow: ellipsis; }
     """
 
     def show(self, *lines: str | Text, layout: bool = False) -> None:
-        """Show these lines, if they are others."""
+        """Display `lines` if they have changed, without a new layout by default."""
         super().show(*lines, layout=layout)
 
 
