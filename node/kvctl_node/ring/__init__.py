@@ -1,13 +1,14 @@
-"""Who owns what: keys to partitions, partitions to owners, and how that changes.
+"""The consistent-hashing ring: how keys map to partitions and partitions to replicas.
 
-Pure functions and immutable values: no I/O, no clock, no randomness.
+A partition is one of the ring's equal token ranges. The package has only pure functions and
+immutable values: no I/O, clock or randomness.
 
-* `server`           a name that owns data, and a disk that votes
-* `key_hash`         key → 128 hash bits → partition and Merkle leaf
-* `partition_map`    partition → N owners, also as the document that clients get
-* `preference_list`  owners, then the rest of the cluster clockwise; who stands in for whom
-* `quota`            how many replicas each server is due, by capacity and zone
-* `claim`            servers → the owners of all partitions, in a new cluster and after each change
-* `spread`, `rebalance`, `primaries`  the three steps of a claim
-* `ownership`        what each server holds of the ring, for people
+* `node_spec`: a cluster member, with its capacity, zone and disk UUID.
+* `partitioner`: hashes a key to a partition and a Merkle leaf.
+* `partition_map`: the N replicas of each partition, and the encoding that clients receive.
+* `preference_list`: the primary replicas of a partition, followed by its fallback nodes.
+* `quota`: how many replicas each node should hold, given its capacity and zone.
+* `claim`: assigns partitions to nodes, in a new cluster and after each membership change.
+* `initial_assignment`, `rebalance`, `primaries`: the steps of the claim algorithm.
+* `ownership`: each node's share of the ring, as `kvctl ring` reports it.
 """

@@ -1,18 +1,21 @@
-"""The claim: which servers own which partitions, and how many each.
+"""The claim algorithm, which assigns the replicas of every partition to nodes.
 
-A pure function of the servers' names, capacities and zones, and of the owners until now if there
-are any. It does not depend on the order of its arguments, on `PYTHONHASHSEED`, on the machine or on
-the time, so every node that knows the same servers computes the same first ring.
+The result is a pure function of the nodes' names, capacities and zones, and of the previous
+assignment if there is one. It does not depend on argument order, `PYTHONHASHSEED`, the host or the
+time, so all nodes that know the same members compute the same initial ring.
 
-    servers ──▶ quota ──┬─▶ spread     (a new cluster)   ──┬─▶ primaries ──▶ rows
-                        └─▶ rebalance  (owners until now) ─┘
+    nodes ──▶ quota ──┬─▶ initial_assignment (new cluster) ──┬─▶ primaries ──▶ replica sets
+                      └─▶ rebalance (existing cluster) ──────┘
 
-What holds of all rows it returns: N distinct owners per partition; distinct zones as far as there
-are zones (see `quota`); every server within one replica of what its capacity entitles it to, and
-within one primary of a Nth of its replicas. Hardly a replica moves that does not have to.
+Every result has these properties:
 
-Each data center is shared out by itself, among its own servers. A partition's row has the owners in
-the first center, then those in the next:
+* Each partition has N distinct replicas, in distinct zones if there are enough (see `quota`).
+* Each node is within one replica of the share that its capacity entitles it to.
+* Each node is the first replica of 1/N of its partitions, to within one.
+* Close to the minimum number of replicas move.
+
+Each data center is assigned independently, among its own nodes. A replica set lists the replicas in
+the first data center, then those in the next:
 
     a: n1 n2 n3 (N=2)     b: n4 n5 (N=1)     partition 7: n3 n1 │ n5
 
@@ -38,20 +41,20 @@ def share_out(
     partitions: int,
     previous: Mapping[str, Sequence[Row]] | None = None,
 ) -> tuple[Row, ...]:
-    """The owners of `partitions` partitions (a power of two).
+    """Return the replica set of each partition. `partitions` must be a power of two.
 
-    `replicas`: N in each data center, in the order of the rows; a cluster that names none has one
-    called "". `previous`: the owners there until now. Raises `ConfigError` if the servers of a
-    center cannot hold N replicas.
+    `replicas` maps each data center to its replication factor, in replica-set order. A cluster
+    without data centers has a single one named "". `previous` holds the existing replica sets of
+    each data center. Raise `ConfigError` if a data center's nodes cannot hold N replicas.
     """
     parts = []
-    for center, n in replicas.items():
-        there = [one for one in servers if one.center == center]
-        due = entitlements(there, partitions=partitions, n=n)
+    for dc, n in replicas.items():
+        dc_nodes = [node for node in servers if node.center == dc]
+        quotas = entitlements(dc_nodes, partitions=partitions, n=n)
         if previous is None:
-            numbered = spread(due, partitions=partitions, n=n)
+            numbered = spread(quotas, partitions=partitions, n=n)
         else:
-            numbered = rebalance(previous[center], due, n=n)
-        balance_primaries(numbered, len(due.names), n=n, keep=previous is not None)
-        parts.append([tuple(due.names[server] for server in row) for row in numbered])
+            numbered = rebalance(previous[dc], quotas, n=n)
+        balance_primaries(numbered, len(quotas.names), n=n, keep=previous is not None)
+        parts.append([tuple(quotas.names[server] for server in row) for row in numbered])
     return tuple(sum(row, ()) for row in zip(*parts, strict=True))

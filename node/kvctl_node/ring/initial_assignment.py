@@ -1,21 +1,25 @@
-"""A first assignment: fill every partition in turn, exactly on quota, never backing out.
+"""The initial replica assignment: one pass that meets every quota without backtracking.
 
-For each partition, lay the servers on a line, each as long as the quota it has left, servers of one
-zone side by side. With R partitions left to fill, the line is N·R long. Put N points on it, R
-apart, the first at a pseudo-random place: whoever lies under a point becomes an owner.
+For each partition, lay the nodes end to end on a line. Each node's length is its remaining quota,
+and nodes in the same zone are adjacent. With R partitions left to fill, the line has length N·R.
+Place N points on the line, R apart, starting at a pseudo-random offset. The nodes under the points
+become the replicas.
 
       ├── n2 ──┼─ n5 ─┼──── n1 ────┼─ n4 ─┼── n3 ──┤     length N·R
            ▲                ▲                ▲
-           u               u+R              u+2R          owners: n2, n1, n3
+           u               u+R              u+2R          replicas: n2, n1, n3
 
-Nobody is longer than R, so nobody is hit twice; a zone of length between low·R and high·R is hit
-between low and high times; and whoever has become as long as R (it must own all that is left) is
-always hit. Both bounds still hold with R-1 left, so the last partition uses up every quota exactly.
-The order on the line is shuffled by a hash for every partition, so that any set of servers that may
-share a partition does somewhere, and a failed server's load falls on all others.
+No node is longer than R, so none is hit twice. A zone whose length is between low·R and high·R is
+hit between low and high times. A node of length R, which must own every remaining partition, is
+always hit. Both bounds still hold with R-1 partitions left, so the last partition exhausts every
+quota exactly.
+
+A hash shuffles the order of the nodes for each partition. Any set of nodes that may share a
+partition therefore does so somewhere, and the load of a failed node spreads over all the others.
 
 Source: systematic sampling with probabilities proportional to size (W. G. Madow, "On the Theory of
-Systematic Sampling, II", Annals of Mathematical Statistics 20, 1949), applied to the quotas left.
+Systematic Sampling, II", Annals of Mathematical Statistics 20, 1949), applied to the remaining
+quotas.
 """
 
 from __future__ import annotations
@@ -29,18 +33,19 @@ from kvctl_node.ring.quota import Entitlements
 
 _WORD = (1 << 64) - 1
 _MIXER = 0x9E3779B97F4A7C15
-"""2^64 divided by the golden ratio, odd: multiplying by it carries low bits into high ones."""
+"""2^64 divided by the golden ratio, an odd multiplier that mixes low bits into high bits."""
 
 
 def spread(due: Entitlements, *, partitions: int, n: int) -> list[list[int]]:
-    """The owners of every partition, by server number, in pseudo-random order.
+    """Return the replicas of every partition as node indices, in pseudo-random order.
 
-    Every server owns exactly its quota, every partition has `n` distinct owners within the bounds
-    of every zone. O(partitions · servers · log servers).
+    Every node gets exactly its quota, and every partition gets `n` distinct replicas within the
+    zone bounds. The cost is O(partitions · nodes · log nodes).
     """
     remaining = list(due.quotas)
     server_seeds = [mmh3.mmh3_x64_128_utupledigest(name.encode())[0] for name in due.names]
-    # A zone is known by its first server: its label may be empty, or change without effect.
+    # Seed each zone from its first node, because a zone's label may be empty and renaming a zone
+    # must not affect the result.
     zone_seeds = [server_seeds[due.zone_of.index(zone)] for zone in due.zone_of]
     rows: list[list[int]] = []
     for partition in range(partitions):
@@ -62,7 +67,7 @@ def spread(due: Entitlements, *, partitions: int, n: int) -> list[list[int]]:
 def _under_points(
     order: Sequence[int], lengths: Sequence[int], spacing: int, offset: int
 ) -> list[int]:
-    """The servers hit by points `spacing` apart, when laid end to end in `order`."""
+    """Lay the nodes end to end in `order` and return those hit by points `spacing` apart."""
     point = offset % spacing
     edge = 0
     hit: list[int] = []

@@ -1,4 +1,4 @@
-"""A server of the cluster: a name that owns data, and a disk that votes."""
+"""A cluster member: its name owns data, and its disk UUID votes on the topology."""
 
 from __future__ import annotations
 
@@ -8,39 +8,39 @@ import msgspec
 
 
 class Standing(IntEnum):
-    """Where a member is in its life."""
+    """A member's stage in the join and decommission lifecycle."""
 
     VOTER = 1
     JOINING = 2
-    """It gains partitions, and does not vote yet."""
+    """The node is bootstrapping and does not vote yet."""
     LEAVING = 3
-    """It gives everything away, and votes to the end."""
+    """The node is being decommissioned. It hands off its data and votes until it is removed."""
 
 
 class Server(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """One member of the cluster, as its map lists it, or one that is to become a member."""
+    """A current or prospective cluster member, as listed in the topology."""
 
     name: str
     uuid: str = ""
-    """Its disk. A disk that was wiped, or put back to an older state, takes a new one."""
+    """The UUID of the node's disk. A wiped or restored disk gets a new one."""
     joined_epoch: int = 1
     """The epoch that first listed this disk."""
     standing: Standing = Standing.VOTER
     lost: bool = False
-    """Its disk never returns: a person said so."""
+    """Whether an operator has declared the node's disk permanently lost."""
     capacity: float = 1.0
-    """Relative and positive: a server of capacity 2 is due twice the replicas of one of 1."""
+    """The positive relative weight. A node of capacity 2 gets twice the replicas of capacity 1."""
     zone: str = ""
-    """Servers that fail together share a zone; "" is a zone of the server's own."""
+    """The failure domain. With "", the node forms a zone of its own."""
     center: str = ""
-    """Its data center; "" where the cluster names none."""
+    """The data center, or "" if the cluster has none."""
     host: str = ""
     ports: tuple[int, int, int] = (0, 0, 0)
-    """Client, peer and event port."""
+    """The client, peer and event ports."""
     key: str = ""
-    """Its public key."""
+    """The node's public key."""
 
     @property
     def votes(self) -> bool:
-        """Whether it takes part in the decision on the next map."""
+        """Whether the node votes on the next topology."""
         return self.standing != Standing.JOINING and not self.lost

@@ -1,4 +1,4 @@
-"""What each server holds of the ring, beside what it should: the table of `kvctl ring`."""
+"""Each node's actual and target share of the ring, as shown by `kvctl ring`."""
 
 from __future__ import annotations
 
@@ -14,44 +14,44 @@ from kvctl_node.ring.quota import entitlements
 
 
 def shares_of(rows: Sequence[Row]) -> dict[str, float]:
-    """Each owner's fraction of all replicas, 0 to 1."""
+    """Return each node's fraction of all replicas, from 0 to 1."""
     held = Counter(name for row in rows for name in row)
     return {name: count / held.total() for name, count in held.items()}
 
 
 class OwnerShare(NamedTuple):
-    """One member's part of a partition map."""
+    """One member's share of a partition map."""
 
     node: str
     replicas: int
-    """Partitions it owns a replica of: its virtual nodes."""
+    """The number of partitions that the node replicates, that is, its virtual nodes."""
     primaries: int
-    """Partitions it is the first owner of, in its data center."""
+    """The number of partitions for which the node is the first replica in its data center."""
     share: float
-    """Fraction of all N·Q replicas, 0 to 1; the shares of all members sum to 1."""
+    """The node's fraction of all N·Q replicas. The shares of all members sum to 1."""
     target: float
-    """The fraction its capacity entitles it to, as far as distinct servers and zones allow."""
+    """The fraction that the node's capacity entitles it to, within the placement constraints."""
 
 
 def ownership(partition_map: PartitionMap, servers: Sequence[Server]) -> list[OwnerShare]:
-    """One row per member of the map, by name.
+    """Return the ring share of each member, sorted by name.
 
-    `servers` gives capacities and zones; those that are not members are left out. Raises
+    `servers` supplies capacities and zones, and entries for non-members are ignored. Raise
     `ConfigError` if a member is missing from `servers`.
     """
     n, partitions, rows = partition_map.n, partition_map.partitions, partition_map.owners
-    center_of = {one.name: one.center for one in servers if one.name in partition_map.members}
-    missing = set(partition_map.members) - center_of.keys()
+    dc_by_node = {node.name: node.center for node in servers if node.name in partition_map.members}
+    missing = set(partition_map.members) - dc_by_node.keys()
     if missing:
         raise ConfigError(f"the ring has nodes of unknown capacity: {', '.join(sorted(missing))}")
-    centers = [center_of[name] for name in rows[0]]  # one after the other, alike in every row
-    firsts = [centers.index(center) for center in dict.fromkeys(centers)]
-    primaries = Counter(row[at] for row in rows for at in firsts)
-    dues: dict[str, Fraction] = {}
-    for center, copies in Counter(centers).items():
-        there = [one for one in servers if center_of.get(one.name) == center]
-        due = entitlements(there, partitions=partitions, n=copies)
-        dues.update(zip(due.names, due.dues, strict=True))
+    dcs = [dc_by_node[name] for name in rows[0]]  # grouped by data center, the same in every set
+    first_indices = [dcs.index(dc) for dc in dict.fromkeys(dcs)]
+    primaries = Counter(row[index] for row in rows for index in first_indices)
+    target_shares: dict[str, Fraction] = {}
+    for dc, dc_n in Counter(dcs).items():
+        dc_nodes = [node for node in servers if dc_by_node.get(node.name) == dc]
+        target = entitlements(dc_nodes, partitions=partitions, n=dc_n)
+        target_shares.update(zip(target.names, target.dues, strict=True))
     shares = shares_of(rows)
     return [
         OwnerShare(
@@ -59,7 +59,7 @@ def ownership(partition_map: PartitionMap, servers: Sequence[Server]) -> list[Ow
             len(partition_map.partitions_of(name)),
             primaries[name],
             shares.get(name, 0.0),
-            float(due / n),
+            float(target / n),
         )
-        for name, due in sorted(dues.items())
+        for name, target in sorted(target_shares.items())
     ]

@@ -1,14 +1,15 @@
-"""The partition map: an explicit table of who owns which part of the circle.
+"""The partition map: an explicit table of the replicas of each token range.
 
-The circle of hash values is cut into Q equal partitions, fixed for the cluster's life, and each
-partition has N distinct owners, the first of them its primary. Each (partition, owner) pair is one
-virtual node. Explicit tables are even to within one replica, where random tokens are off by several
-percent, and partitions of fixed bounds can be stored, compared and moved as units.
+The hash ring is divided into Q equal partitions, and Q is fixed for the lifetime of the cluster.
+Each partition has an ordered set of N distinct replicas, and each (partition, replica) pair is one
+virtual node. An explicit table is balanced to within one replica, whereas random tokens are off by
+several percent. Fixed boundaries also let partitions be stored, compared and moved as units.
 
-Source: DeCandia et al., "Dynamo", SOSP 2007, section 6.2, strategy 3 (equal-sized partitions,
-Q/S tokens per node).
+Source: DeCandia et al., "Dynamo", SOSP 2007, section 6.2, strategy 3 (equal-sized partitions, Q/S
+tokens per node).
 
-It is what the cluster map says of reads (`topology.cluster_map`), and clients get it as a document:
+The partition map is the part of the topology (`topology.cluster_map`) that says which nodes serve
+reads. Clients receive it in this encoding:
 
     offset  bytes    field (integers big-endian)
     0       1        format version, 1
@@ -18,12 +19,12 @@ It is what the cluster map says of reads (`topology.cluster_map`), and clients g
     22      2        number of members M, 1 to 256
     24      1        N - 1
     25      …        M names, ascending: length (1 byte), then ASCII
-    …       N·Q      for each partition the indices of its owners among the names, primary first
-    end-4   4        MurmurHash3 (x86, 32 bits) of everything before
+    …       N·Q      for each partition, its replicas in order, as indices into the names
+    end-4   4        MurmurHash3 (x86, 32 bits) of all preceding bytes
 
-One byte per virtual node makes 3 KiB for 1024 partitions and N=3. A map has one document only, so
-nodes with equal hashes have equal maps. The checksum catches damage in transit; the checks behind
-it catch documents that were never valid.
+At one byte per virtual node, 1024 partitions with N=3 take 3 KiB. The encoding is canonical, so
+nodes with equal hashes have equal maps. The checksum detects corruption in transit, and the
+validation that follows it rejects documents that were never valid.
 """
 
 from __future__ import annotations
@@ -42,33 +43,35 @@ from kvctl_node.ring.preference_list import PreferenceList, clockwise
 
 FORMAT_VERSION = 1
 NO_PREVIOUS = bytes(16)
-"""Stands where the hash of the previous map would, in the first map of a cluster."""
+"""The placeholder for the previous hash in a cluster's first map."""
 PREFERENCE_CACHE_NAMES_MAX = 1 << 20
-"""Names in the preference lists that a map remembers: about 8 MiB of pointers. All lists of 1024
-partitions and 100 nodes fit ten times."""
+"""The most node names that one map caches in preference lists (about 8 MiB of pointers).
+
+This is ten times what 1024 partitions and 100 nodes need.
+"""
 
 _HEADER = struct.Struct(">BI16sBHB")
 _CHECKSUM = struct.Struct(">I")
 
 Row = tuple[str, ...]
-"""The owners of one partition by name, primary first."""
+"""The names of one partition's replicas, in preference order."""
 
 
 class PartitionMap(msgspec.Struct, frozen=True, dict=True):
-    """One epoch of the ring, immutable."""
+    """An immutable snapshot of the ring at one epoch."""
 
     epoch: int
-    """1 for the first map of a cluster; higher with every change of owners."""
+    """The ring's epoch, which starts at 1 and increases with every ownership change."""
     previous_hash: bytes
-    """Hash of the map before, `NO_PREVIOUS` in epoch 1. 16 bytes."""
+    """The 16-byte hash of the previous map, or `NO_PREVIOUS` in epoch 1."""
     members: tuple[str, ...]
-    """All servers of the cluster by name, sorted, those without any replica included."""
+    """The sorted names of all nodes, including those that hold no replicas."""
     owners: tuple[Row, ...]
-    """Per partition its N owners, primary first."""
+    """The N replicas of each partition, in preference order."""
 
     @classmethod
     def from_document(cls, document: bytes) -> PartitionMap:
-        """The map a document describes. Raises `ProtocolError` if it is not exactly one map."""
+        """Decode a map. Raise `ProtocolError` unless `document` is exactly one valid map."""
         if document[:1] != bytes([FORMAT_VERSION]):
             raise _invalid(f"format version is not {FORMAT_VERSION}")
         body, checksum = document[: -_CHECKSUM.size], document[-_CHECKSUM.size :]
@@ -84,7 +87,7 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
             owners = decode_rows(body[start:], members, n_less_one + 1)
         except (struct.error, IndexError, UnicodeDecodeError) as error:
             raise _invalid("malformed data") from error
-        is_sound = (
+        is_valid = (
             (epoch > 1) == (previous_hash != NO_PREVIOUS)
             and epoch > 0
             and members == sorted(set(members))
@@ -92,12 +95,15 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
             and len(owners) == 1 << partition_bits
             and all(len(set(row)) == n_less_one + 1 for row in set(owners))
         )
-        if not is_sound:
+        if not is_valid:
             raise _invalid("inconsistent contents")
         return cls(epoch, previous_hash, tuple(members), owners)
 
     def to_document(self) -> bytes:
-        """The canonical encoding: N bytes per partition, the names once, some 30 bytes more."""
+        """Return the canonical encoding: N bytes per partition, the names, and a header.
+
+        The header and checksum take about 30 bytes.
+        """
         return self._document
 
     @cached_property
@@ -113,7 +119,7 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def hash(self) -> bytes:
-        """MurmurHash3 x64 128 of the document. 16 bytes."""
+        """The 16-byte MurmurHash3 (x64, 128 bits) of the encoded map."""
         return mmh3.mmh3_x64_128_digest(self._document)
 
     def __hash__(self) -> int:
@@ -121,12 +127,12 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
 
     @property
     def n(self) -> int:
-        """N, the owners of every partition."""
+        """The replication factor, N."""
         return len(self.owners[0])
 
     @property
     def partitions(self) -> int:
-        """Q, the number of partitions."""
+        """The number of partitions, Q."""
         return len(self.owners)
 
     @cached_property
@@ -134,38 +140,41 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
         return partition_shift(self.partitions)
 
     def partition_of(self, key: bytes) -> int:
-        """The partition a key falls into."""
-        # Every request passes here. The shift is kept on the map to spare a call.
+        """Return the partition that contains `key`."""
+        # This runs for every request, so the shift is cached to save a function call.
         return hash_of(key)[0] >> self._shift
 
     def placed(self, keys: Sequence[bytes]) -> PlacedKeys:
-        """Keys that are handled together, with their hashes and partitions. HOT PATH."""
+        """Compute the hashes and partitions of a batch of keys. HOT PATH."""
         shift, hashes = self._shift, list(map(hash_of, keys))
         return PlacedKeys(keys, hashes, [first >> shift for first, _ in hashes])
 
     def owners_of(self, partition: int) -> Row:
-        """The N owners of a partition, primary first."""
+        """Return the N replicas of a partition, in preference order."""
         return self.owners[partition]
 
     def partitions_of(self, name: str) -> tuple[int, ...]:
-        """The partitions a server owns a replica of, ascending; empty for an unknown server."""
+        """Return the partitions that a node replicates, sorted, or () for an unknown node."""
         return tuple(index for index, row in enumerate(self.owners) if name in row)
 
     @cached_property
     def preference_list(self) -> Callable[[int], PreferenceList]:
-        """Partition → its owners and fallbacks; most are computed once. HOT PATH."""
+        """A cached function that returns the preference list of a partition. HOT PATH."""
         count_max = PREFERENCE_CACHE_NAMES_MAX // len(self.members)
         return lru_cache(count_max)(partial(clockwise, owners=self.owners, members=self.members))
 
 
 def encode_rows(rows: Iterable[Row], members: Sequence[str]) -> bytes:
-    """A byte for each owner of each partition: its index among the members."""
+    """Encode each replica of each partition as one byte, its index in `members`."""
     index = {name: position for position, name in enumerate(members)}
     return bytes([index[owner] for row in rows for owner in row])
 
 
 def decode_rows(table: bytes, members: Sequence[str], n: int) -> tuple[Row, ...]:
-    """The reverse of `encode_rows`; equal rows are one tuple. Raises `IndexError`."""
+    """Decode the output of `encode_replica_sets`. Equal replica sets share one tuple.
+
+    Raise `IndexError` if an index is out of range.
+    """
     rows = [table[start : start + n] for start in range(0, len(table), n)]
     named = {row: tuple(members[index] for index in row) for row in set(rows)}
     return tuple(named[row] for row in rows)

@@ -1,21 +1,23 @@
-"""Preference lists: where the replicas of a key belong, and who stands in when they cannot.
+"""Preference lists: the primary replicas of a partition, followed by its fallback nodes.
 
-The N owners of a partition are its **primaries**, in the order of the partition map. After them
-come the **fallbacks**: every other member, in the order in which it is met among the owners of the
-following partitions, walking clockwise. Since neighbouring partitions have different owners, the
-load of a failed server spreads over all the others.
+The N replicas in the partition map are the **primaries**. All other members are **fallbacks**, in
+the order in which they first appear as replicas of the following partitions, walking clockwise.
+Adjacent partitions have different replicas, so the load of a failed node spreads over all the
+others.
 
                  clockwise ──▶
     partition    41        42        43        44
-    owners       n1 n4 n2  n4 n5 n1  n3 n1 n5  n2 n3 n6
+    replicas     n1 n4 n2  n4 n5 n1  n3 n1 n5  n2 n3 n6
                  ╰──┬───╯     ▲      ▲               ▲
                 primaries     ╰──────┴── fallbacks ──╯    of partition 41: n5, n3, n6
 
-A preference list has N **slots**, one per primary. An unreachable primary's slot goes to the first
-reachable fallback that has none yet, and that fallback is bound to *this* primary: it keeps the
-primary's hint, and the two together count once toward a quorum. Fallbacks are taken clockwise
-without regard to zones: they hold the data only until the owner is back. They are of the owner's
-own data center: what a center acknowledges is in that center.
+A preference list has N **slots**, one per primary. The slot of an unreachable primary goes to the
+first reachable fallback that has no slot yet. That fallback is bound to the primary: it stores the
+hint for the primary, and the two count only once toward a quorum.
+
+Fallbacks are chosen without regard to zones, because they hold the data only until the primary
+returns. They do come from the primary's data center, so that a write acknowledged by a data center
+is stored there.
 
 Source: DeCandia et al., "Dynamo: Amazon's Highly Available Key-value Store", SOSP 2007, sections
 4.3 and 4.6.
@@ -28,52 +30,52 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 ONE_CENTER: Mapping[str, str] = MappingProxyType({})
-"""Member → data center, where the cluster names none."""
+"""The node-to-data-center mapping of a cluster that has no named data centers."""
 
 
 class PreferenceList(NamedTuple):
-    """All members of the cluster in the order in which they serve one partition."""
+    """All cluster members, in the order in which they serve one partition."""
 
     primaries: tuple[str, ...]
-    """The N owners, first owner first."""
+    """The N primary replicas, in preference order."""
     fallbacks: tuple[str, ...]
-    """Everyone else, clockwise; disjoint from `primaries`."""
+    """All other members, in clockwise order."""
 
 
 class Slot(NamedTuple):
-    """One of the N places of a preference list."""
+    """One of the N entries of a preference list, with the node that serves it."""
 
     primary: str
-    """Whose place it is."""
+    """The primary replica that this entry belongs to."""
     node: str | None
-    """Who fills it: the primary itself, the fallback bound to it, or nobody."""
+    """The node that serves the entry: the primary, its fallback, or None."""
 
     @property
     def hinted(self) -> bool:
-        """True when a fallback stands in, and so has to keep a hint for the primary."""
+        """Whether a fallback node serves this entry and must store a hint for the primary."""
         return self.node is not None and self.node != self.primary
 
 
 def clockwise(
     partition: int, owners: Sequence[tuple[str, ...]], members: Sequence[str]
 ) -> PreferenceList:
-    """The preference list of a partition, given the owners of all partitions and all members.
+    """Build the preference list of a partition by walking the ring clockwise.
 
-    A member that owns nothing (its capacity is too small for one replica) is met nowhere on the
-    circle; such members come last, in the order of `members`.
+    A member whose capacity is too small for even one replica appears nowhere on the ring. Such
+    members come last, in the order of `members`.
     """
     primaries = owners[partition]
-    # A dict is an ordered set; the order of a real set would depend on PYTHONHASHSEED.
-    met = dict.fromkeys(primaries)
+    # Use a dict as an ordered set, because the order of a set depends on PYTHONHASHSEED.
+    seen = dict.fromkeys(primaries)
     partitions = len(owners)
     for step in range(1, partitions):
-        if len(met) == len(members):
+        if len(seen) == len(members):
             break
         for owner in owners[(partition + step) % partitions]:
-            met[owner] = None
+            seen[owner] = None
     for member in members:
-        met[member] = None
-    return PreferenceList(primaries, tuple(met)[len(primaries) :])
+        seen[member] = None
+    return PreferenceList(primaries, tuple(seen)[len(primaries) :])
 
 
 def walk(
@@ -81,19 +83,21 @@ def walk(
     unreachable: Collection[str],
     centers: Mapping[str, str] = ONE_CENTER,
 ) -> list[Slot]:
-    """Fill the N slots, in order, while the nodes in `unreachable` cannot be used.
+    """Assign a node to each of the N slots, replacing unreachable primaries with fallbacks.
 
-    Every node fills at most one slot. When the fallbacks run out, the remaining slots have no node.
-    `centers`: the data center of each member, whose slots it may fill.
+    Each node fills at most one slot, and only in its own data center. If the fallbacks run out, the
+    remaining slots have no node.
     """
-    free = [node for node in preference.fallbacks if node not in unreachable]
+    available = [node for node in preference.fallbacks if node not in unreachable]
     slots = []
     for primary in preference.primaries:
         node: str | None = primary
         if primary in unreachable:
-            center = centers.get(primary)
-            node = next((one for one in free if centers.get(one) == center), None)
+            dc = centers.get(primary)
+            node = next(
+                (candidate for candidate in available if centers.get(candidate) == dc), None
+            )
             if node is not None:
-                free.remove(node)
+                available.remove(node)
         slots.append(Slot(primary, node))
     return slots

@@ -1,10 +1,12 @@
-"""Which owner of each partition comes first.
+"""Balancing of the first replica of each partition, called its primary in this module.
 
-The first owner is the one clients and coordinators turn to when all are up, so primaries are load
-and are balanced like replicas: a server that owns q replicas is primary of q/N partitions, rounded
-down or up. That is always possible (every owner of every partition being primary to 1/N is a
-fractional solution of a flow problem with integer bounds). Changing the order of owners moves no
-data, but a primary is kept where balance allows, since its caches are warm.
+Clients and coordinators prefer the first replica when all nodes are up, so primaries carry load and
+are balanced like replicas. A node with q replicas is the primary of q/N partitions, rounded up or
+down. Such an assignment always exists: making each replica 1/N of a primary is a fractional
+solution to a flow problem with integer bounds.
+
+Reordering replicas moves no data. An existing primary is still kept where balance allows, because
+its caches are warm.
 """
 
 from __future__ import annotations
@@ -14,47 +16,50 @@ from collections.abc import Callable
 
 
 def balance_primaries(rows: list[list[int]], servers: int, *, n: int, keep: bool) -> None:
-    """Reorder each row of owners (server numbers below `servers`) in place, its primary first.
+    """Reorder each replica set in place so that its primary comes first.
 
-    With `keep`, the present first owners are the starting point, else a choice that is even along
-    the whole circle. The other owners keep their order.
+    `rows` holds node indices below `servers`. With `keep`, balancing starts from the existing
+    primaries. Otherwise it starts from a choice that is even around the ring. The other replicas
+    keep their relative order.
     """
     order = [tuple(row) for row in rows]
-    held = Counter(server for row in rows for server in row)
+    replica_counts = Counter(server for row in rows for server in row)
     if not keep:
-        _choose_evenly(rows, held, n)
-    # What each server is primary of. A dict is an ordered set.
+        _choose_evenly(rows, replica_counts, n)
+    # Track the partitions that each node is the primary of, using dicts as ordered sets.
     led: list[dict[int, None]] = [{} for _ in range(servers)]
     for partition, row in enumerate(rows):
         led[row[0]][partition] = None
-    low = [held[server] // n for server in range(servers)]
-    high = [-(-held[server] // n) for server in range(servers)]
+    low = [replica_counts[server] // n for server in range(servers)]
+    high = [-(-replica_counts[server] // n) for server in range(servers)]
 
     def has_room(server: int) -> bool:
         return len(led[server]) < high[server]
 
     for server in range(servers):
         while len(led[server]) > high[server]:
-            was_given = _hand_on(rows, led, server, has_room)
-            assert was_given, "primaries can always be balanced"
+            was_transferred = _hand_on(rows, led, server, has_room)
+            assert was_transferred, "primaries can always be balanced"
     for server in range(servers):
         while len(led[server]) < low[server]:
-            givers = (one for one in range(servers) if len(led[one]) > low[one])
-            was_given = any(_hand_on(rows, led, one, {server}.__contains__) for one in givers)
-            assert was_given, "primaries can always be balanced"
+            donors = (donor for donor in range(servers) if len(led[donor]) > low[donor])
+            was_transferred = any(
+                _hand_on(rows, led, donor, {server}.__contains__) for donor in donors
+            )
+            assert was_transferred, "primaries can always be balanced"
     for row, original in zip(rows, order, strict=True):
         row[1:] = [server for server in original if server != row[0]]
 
 
 def _choose_evenly(rows: list[list[int]], held: Counter[int], n: int) -> None:
-    """Make the owner that lags furthest behind its share the primary of each partition in turn."""
-    chosen: Counter[int] = Counter()
+    """For each partition in turn, promote the replica that lags furthest behind its share."""
+    primary_counts: Counter[int] = Counter()
     slots = n * len(rows)
     for done, row in enumerate(rows, start=1):
-        # share so far minus primaries so far, times N·Q to stay in integers
-        primary = max(row, key=lambda server: held[server] * done - chosen[server] * slots)
+        # The lag is the share so far minus the primaries so far, scaled by N·Q to stay integral.
+        primary = max(row, key=lambda server: held[server] * done - primary_counts[server] * slots)
         _promote(row, primary)
-        chosen[primary] += 1
+        primary_counts[primary] += 1
 
 
 def _promote(row: list[int], primary: int) -> None:
@@ -65,9 +70,10 @@ def _promote(row: list[int], primary: int) -> None:
 def _hand_on(
     rows: list[list[int]], led: list[dict[int, None]], start: int, accepts: Callable[[int], bool]
 ) -> bool:
-    """Shift one primary from `start` along a shortest chain of co-owners to an acceptor.
+    """Move one primary role from `start` to a node that satisfies `accepts`.
 
-    False if no chain leads to one.
+    The role moves along a shortest chain of nodes that share partitions. Return False if no such
+    chain exists.
     """
     step_of: dict[int, tuple[int, int]] = {}
     queue = deque([start])

@@ -1,21 +1,22 @@
-"""The next assignment from the last one: hardly a replica moves that does not have to.
+"""Ring rebalancing: derive a new assignment from the previous one, moving few replicas.
 
-Every replica that moves is data copied over the network, so whoever may keep a replica keeps it.
-Partitions are filled one after the other, exactly on quota, never backing out. Each takes the N
-servers that come first in this order:
+Every replica that moves must be streamed over the network, so nodes keep their replicas where
+possible. Partitions are filled one at a time, meeting every quota exactly and without backtracking.
+Each partition takes the first N nodes in this order:
 
-1. who has to own all partitions that are left, this one included;
-2. its owners until now that do not own more than they are due;
-3. whoever is due more, and its owners that own too much, by how much each still needs;
-4. the others.
+1. Nodes that must own all remaining partitions, including this one.
+2. Current replicas that are not over quota.
+3. Nodes under quota and current replicas over quota, by how many replicas each still needs.
+4. All other nodes.
 
-A zone takes as many of them as keeps the partitions to come possible: they can always be filled as
-long as nobody is due more of them than there are, and every zone is due between its bounds
-(`quota`). The order of the partitions is pseudo-random, so that what a joiner takes over lies all
-around the circle.
+Each zone contributes a number of nodes that keeps the remaining partitions feasible. They are
+feasible as long as no node's quota exceeds their number and every zone's quota is within its bounds
+(see `quota`). Partitions are visited in pseudo-random order, so the ranges of a joining node are
+spread around the ring.
 
-With equal servers and room to choose, a join costs the replicas that the joiner is due, and a leave
-those that the leaver had. Zones, and N close to the number of servers, may force a few more.
+With equal nodes and enough freedom of choice, a join moves only the new node's quota, and a
+decommission moves only the leaving node's replicas. Zones, or an N close to the number of nodes,
+can force a few more moves.
 """
 
 from __future__ import annotations
@@ -31,17 +32,22 @@ from kvctl_node.ring.quota import Entitlements
 
 
 def rebalance(previous: Sequence[Row], due: Entitlements, *, n: int) -> list[list[int]]:
-    """Owners per partition, by server number, meeting every quota; kept owners keep their order."""
+    """Return each partition's replicas as node indices, meeting every quota.
+
+    Replicas that stay keep their relative order.
+    """
     number = {name: index for index, name in enumerate(due.names)}
     rows = [[number[name] for name in row if name in number] for row in previous]
     quotas = list(due.quotas)
     held = Counter(server for row in rows for server in row)
-    order = sorted(range(len(rows)), key=lambda at: mmh3.mmh3_x64_128_digest(struct.pack(">Q", at)))
-    for left, partition in zip(range(len(rows) - 1, -1, -1), order, strict=True):
+    order = sorted(
+        range(len(rows)), key=lambda position: mmh3.mmh3_x64_128_digest(struct.pack(">Q", position))
+    )
+    for remaining, partition in zip(range(len(rows) - 1, -1, -1), order, strict=True):
         before = rows[partition]
-        chosen = _owners(before, quotas, held, due, n=n, left=left)
-        rows[partition] = [one for one in before if one in chosen]
-        rows[partition] += [one for one in chosen if one not in before]
+        chosen = _owners(before, quotas, held, due, n=n, left=remaining)
+        rows[partition] = [node for node in before if node in chosen]
+        rows[partition] += [node for node in chosen if node not in before]
         held.subtract(before)
         for server in chosen:
             quotas[server] -= 1
@@ -57,10 +63,10 @@ def _owners(
     n: int,
     left: int,
 ) -> list[int]:
-    """Who shall own a partition that belonged to `before`.
+    """Choose the replicas of a partition whose current replicas are `before`.
 
-    `quotas`: what everybody is due of this partition and the `left` ones after it; `held`: what it
-    owns of them until now.
+    For each node, `quotas` is how many of this partition and the `left` later ones it must get, and
+    `held` is how many of them it has now.
     """
 
     def rank(server: int) -> tuple[int, int]:
@@ -72,16 +78,16 @@ def _owners(
         return (2 if server in before or needs > 0 else 3), -needs
 
     ranked = sorted((server for server, quota in enumerate(quotas) if quota), key=rank)
-    due_in: Counter[int] = Counter()
+    zone_quotas: Counter[int] = Counter()
     for server, quota in enumerate(quotas):
-        due_in[due.zone_of[server]] += quota
+        zone_quotas[due.zone_of[server]] += quota
     bounds = [
-        (max(low, due_in[zone] - high * left), min(high, due_in[zone] - low * left))
+        (max(low, zone_quotas[zone] - high * left), min(high, zone_quotas[zone] - low * left))
         for zone, (low, high) in enumerate(due.bounds)
     ]
     chosen: list[int] = []
     taken: Counter[int] = Counter()
-    for limit in (0, 1):  # what each zone needs, then what it may have
+    for limit in (0, 1):  # satisfy each zone's minimum, then fill up to its maximum
         for server in ranked:
             zone = due.zone_of[server]
             if server not in chosen and len(chosen) < n and taken[zone] < bounds[zone][limit]:
