@@ -1,19 +1,16 @@
-"""The cluster map: who the members are, who owns what, and how one becomes another.
+"""The cluster topology: members, replica placement, and the transitions between epochs.
 
-Pure values and functions: no I/O, no clock, no randomness. The ring (`kvctl_node.ring`)
-knows how to share partitions out among servers; this package knows how to get there from here.
+The package has no I/O, clock or randomness. `kvctl_node.ring` computes the desired placement, this
+package works out how to get there safely, and `kvctl_node.consensus` decides each step.
 
-Read in this order:
+Suggested reading order:
 
-* `placement`    for every partition its owners, and how many make a quorum
-* `cluster_map`  the document all nodes agree on: members, old and new rows, phase, goal; whose
-                 disks decide on the next one
-* `founding`     the first map of a cluster; `addresses`, where its members are reached
-* `steps`        which map may follow which
-* `toward`       one change on the way to a placement
-* `planning`     from the servers that are wanted to a goal, and what it costs
-* `in_force`     the ring that this node acts by at this moment; N, R, W and mode where a request
-                 names none
-
-`kvctl_node.consensus` is how they decide.
+* `placement`: the replica set of every partition, with its quorum sizes.
+* `cluster_map`: the topology document that all nodes agree on, and who votes on the next one.
+* `initial`: the first topology of a cluster.
+* `addresses`: the network addresses of the members.
+* `transitions`: the legal steps from one topology to the next, such as bootstrap and decommission.
+* `next_change`: the next intermediate placement on the way to a goal.
+* `planning`: the goal for a desired set of nodes, and the cost of reaching it.
+* `active`: the ring that this node is using, and the default N, R, W and quorum mode.
 """

@@ -1,13 +1,15 @@
-"""What is in force: who owns what at this moment, and how many have to answer.
+"""The active ring and the default quorum settings of one node.
 
-A map never changes; it is replaced by the next one. So every part of the node holds the same
-`RingInForce`, and reads its `map` anew in every turn. Whoever keeps something computed from a map
-compares the map's hash before using it.
+Partition maps are immutable and are replaced on every change. All components of a node therefore
+share one `ActiveRing` and read its `map` again in every turn. A component that caches a value
+derived from the map must check the map's hash before using the value.
 
-While partitions move, each has a second row besides the one that answers reads: its future owners
-first, and its former ones once reads have switched. Writes need a quorum in both.
+A moving partition has a second replica set in addition to the one that serves reads. The second set
+holds the pending replicas until reads switch over, and the former replicas afterward. Writes need a
+quorum in both sets.
 
-`QuorumDefaults` is for requests that do not choose a quorum. An operator may change it at any time.
+`QuorumDefaults` applies to requests that do not specify a quorum. An operator can change the
+defaults at any time.
 """
 
 from __future__ import annotations
@@ -26,52 +28,58 @@ from kvctl_node.topology.placement import Placement, is_thinner
 
 
 class RingInForce:
-    """The current map, seen from one node: it knows which of the members this node is."""
+    """The active topology from the point of view of one node."""
 
     def __init__(
         self, name: str, partition_map: PartitionMap, centers: Mapping[str, str] = ONE_CENTER
     ) -> None:
         self.name = name
-        """This node's own, under which the map lists it."""
+        """This node's name."""
         self.guests: frozenset[str] = frozenset()
-        """Members that join or leave: they stand in for nobody, as they may be gone tomorrow."""
+        """Joining and leaving members, which are never fallbacks because they may soon be gone."""
         self.lost: frozenset[str] = frozenset()
-        """Members whose disks never return."""
+        """Members whose disks are permanently lost."""
         self.removed: frozenset[str] = frozenset()
-        """Disks that are refused for good."""
+        """The UUIDs of disks that have been permanently removed from the cluster."""
         self.read_w = 0
-        """W of the rows that answer reads; 0 until a map says so."""
+        """W for the replica sets that serve reads, or 0 until a topology is activated."""
         self.centers = centers
-        """Member → its data center; empty where the cluster names none. This node is among them,
-        whether or not it is a member yet, or still."""
+        """The data center of each member, or an empty mapping if the cluster has none.
+
+        This node is included even before it joins and after it leaves.
+        """
         self._rest(partition_map)
 
     def _rest(self, partition_map: PartitionMap) -> None:
         self.map = partition_map
-        """Set it between turns only: one turn acts by one map."""
+        """The partition map. Replace it only between turns, so that each turn uses one map."""
         self.for_clients = partition_map
-        """The map as clients are told it: they ask its owners."""
+        """The partition map that clients receive for routing their requests."""
         self.moving: Mapping[int, Row] = {}
-        """The second row of each partition that moves; empty at rest."""
+        """The second replica set of each moving partition. Empty if no change is in progress."""
         self.moving_r = self.moving_w = 0
-        """R and W in a second row."""
+        """R and W for the second replica sets."""
         self.held: tuple[Row, ...] = partition_map.owners
-        """Per partition everybody who is written to."""
+        """For each partition, all nodes that receive writes."""
         self.final: tuple[Row, ...] = partition_map.owners
-        """Per partition those who own it when the change is through."""
+        """For each partition, the replicas after the current change completes."""
         self.gained: frozenset[int] = frozenset()
-        """Partitions that this node is to own, and does not yet answer reads for."""
+        """Partitions that this node is bootstrapping and does not serve reads for yet."""
         self.to_compare: Mapping[int, str] = {}
-        """Partitions of which this node has to make sure that it has everything, before reads
-        switch, and the former owner whose place it takes, "" if that is nobody's."""
+        """Partitions in which this node must catch up before reads switch over.
+
+        Each maps to the outgoing replica that this node replaces, or to "" if there is none.
+        """
         self.drains = False
-        """Whether this node has to give away everything that it keeps, because it leaves."""
+        """Whether this node is being decommissioned and must hand off all its data now."""
 
     def follow(self, cluster_map: ClusterMap) -> None:
-        """Act by another map from now on."""
+        """Make `cluster_map` the active topology."""
         self._rest(cluster_map.ring)
         members = cluster_map.members
-        self.guests = frozenset(one.name for one in members if one.standing != Standing.VOTER)
+        self.guests = frozenset(
+            member.name for member in members if member.standing != Standing.VOTER
+        )
         self.lost = cluster_map.lost
         self.removed = frozenset(cluster_map.removed)
         if self.centers:
@@ -84,23 +92,23 @@ class RingInForce:
             self._move(cluster_map, cluster_map.old, cluster_map.new)
 
     def _move(self, cluster_map: ClusterMap, old: Placement, new: Placement) -> None:
-        """Take part in the change under way."""
+        """Derive the state for the membership change that is in progress."""
         has_switched = cluster_map.phase == Phase.SWITCHED
         second = old if has_switched else new
         changes = cluster_map.read.changes_to(second)
         self.moving = {change.partition: second.rows[change.partition] for change in changes}
         self.moving_r, self.moving_w = second.r, second.w
         self.final = new.rows
-        held = list(self.held)
+        write_replicas = list(self.held)
         for change in changes:
-            held[change.partition] += change.gainers
-        self.held = tuple(held)
+            write_replicas[change.partition] += change.gainers
+        self.held = tuple(write_replicas)
         if has_switched:
-            own = cluster_map.by_name.get(self.name)
-            self.drains = own is not None and own.standing == Standing.LEAVING
+            member = cluster_map.by_name.get(self.name)
+            self.drains = member is not None and member.standing == Standing.LEAVING
             return
-        gained = [change.partition for change in changes if self.name in change.gainers]
-        self.gained = frozenset(gained)
+        pending = [change.partition for change in changes if self.name in change.gainers]
+        self.gained = frozenset(pending)
         self.to_compare = {
             change.partition: change.replaced_by(self.name)
             for change in changes
@@ -109,65 +117,68 @@ class RingInForce:
         }
 
     def owns(self, partition: int) -> bool:
-        """Whether this node is one of the partition's owners, who answer reads."""
+        """Return whether this node is a primary replica that serves reads for the partition."""
         return self.name in self.map.owners[partition]
 
     def holds(self, partition: int) -> bool:
-        """Whether this node is written to."""
+        """Return whether this node receives writes for the partition."""
         return self.name in self.held[partition]
 
     def near(self, row: Row) -> Row:
-        """Those of a row who are in this node's data center; all, where there is only one."""
-        centers = self.centers
-        if not centers:
+        """Return the replicas that are in this node's data center (all, if there is only one)."""
+        dc_by_node = self.centers
+        if not dc_by_node:
             return row
-        return tuple(name for name in row if centers[name] == centers[self.name])
+        return tuple(name for name in row if dc_by_node[name] == dc_by_node[self.name])
 
     def peers(self) -> tuple[str, ...]:
-        """All members but this node."""
+        """Return all members except this node."""
         return tuple(name for name in self.map.members if name != self.name)
 
 
 def _with_last(names: Set[str], partition_map: PartitionMap) -> PartitionMap:
-    """The map with these owners behind the others of each row.
+    """Return the map with `names` moved to the end of every replica set.
 
-    Whoever leaves gives everything that it has to those who stay. With as many requests as they
-    have, it would be the slowest node, and hold up all clients.
+    A leaving node streams all its data to the remaining nodes. With a full share of requests as
+    well, it would be the slowest node and would delay all clients.
     """
     rows = tuple(tuple(sorted(row, key=names.__contains__)) for row in partition_map.owners)
     return msgspec.structs.replace(partition_map, owners=rows)
 
 
 class QuorumDefaults:
-    """N, R, W and mode. A request in flight keeps what it started with."""
+    """The default N, R, W and quorum mode. Requests in flight keep the values they began with."""
 
     def __init__(self, config: QuorumConfig, level: str = "quorum") -> None:
         self.level = int(Level.parse(level))
-        """Where a quorum is needed, if there are several data centers."""
+        """The default consistency level in a cluster with several data centers."""
         self.set(config)
 
     def set(self, config: QuorumConfig) -> None:
-        """Use these from now on."""
+        """Use `config` as the defaults for new requests."""
         self.config = config
         self.n, self.r, self.w = config.n, config.r, config.w
         self.mode = QuorumMode.parse(config.mode)
-        counts = self.level == Level.QUORUM
-        self.usual_r: tuple[int, ...] = (0, config.r) if counts else (0,)
-        """What a request may ask for that gets the default."""
-        self.usual_w: tuple[int, ...] = (0, config.w) if counts else (0,)
+        is_global_quorum = self.level == Level.QUORUM
+        self.usual_r: tuple[int, ...] = (0, config.r) if is_global_quorum else (0,)
+        """The values of R in a request that are equivalent to the default."""
+        self.usual_w: tuple[int, ...] = (0, config.w) if is_global_quorum else (0,)
 
     def follow(self, placement: Placement) -> None:
-        """N is that of the rows that answer reads. Where it changes, R and W are theirs, too."""
+        """Adopt N, R and W from the placement that serves reads, if its N is different."""
         if placement.n != self.n:
             mode = self.config.mode
             self.set(QuorumConfig(placement.n, placement.r, placement.w, mode))
 
     def level_of(self, wanted: int) -> int:
-        """The level of a request with this R or W, which may be a level itself, or 0."""
+        """Return the consistency level of a request, given its R or W.
+
+        `requested` is a replica count if positive, a level if negative, and the default if 0.
+        """
         if wanted > 0:
             return int(Level.QUORUM)
         return wanted or self.level
 
     def mode_of(self, requested: int) -> QuorumMode:
-        """The mode of a request: its own, else the default."""
+        """Return the requested quorum mode, or the default if `requested` is 0."""
         return QuorumMode(requested) if requested else self.mode

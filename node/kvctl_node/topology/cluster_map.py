@@ -1,28 +1,31 @@
-"""The cluster map: who the members are, who owns what, and how far a change of that has come.
+"""The topology document: members, replica placement, and the phase of any membership change.
 
-Maps form a chain. Each has an epoch, one higher than the one before, and names that map by its
-hash. A change of owners takes three epochs:
+Topologies form a chain. Each one has an epoch that is one higher than its predecessor's, and refers
+to that predecessor by hash. An ownership change takes three epochs:
 
     phase       reads need      writes need
     STABLE      R of old        W of old
-    PENDING     R of old        W of old and W of new      the gainers are being filled
-    SWITCHED    R of new        W of old and W of new      the gainers are whole
+    PENDING     R of old        W of old and W of new      incoming replicas are streaming
+    SWITCHED    R of new        W of old and W of new      incoming replicas have caught up
     STABLE      R of new        W of new                   new has become old
 
-A write of any epoch has W owners of every row that the epoch before and the one after it read. So a
-node that is one epoch behind or ahead still reads all that was acknowledged.
+A write in any epoch reaches W members of every replica set that the adjacent epochs read from. A
+node that is one epoch behind or ahead therefore still reads every acknowledged write.
 
-Data goes by name, votes go by disk: a member is known to the ring by its name, which a new disk may
-take over, and to the agreement by the uuid of its disk, which it may not.
+The ring identifies a member by name, and a replacement disk inherits that name. Consensus
+identifies a member by its disk UUID, so a replacement disk does not inherit the vote.
 
-**Who decides on the next map.** A quorum is more than half of the voters, or exactly half with the
-first voter by name: the casting vote. So two nodes go on after losing the second, and of two data
-centers of equal size one side goes on. Any two quorums of one map have a voter in common.
+**Voting.** A quorum is more than half of the voters, or exactly half if that half includes the
+first voter by name, which has the casting vote. A two-node cluster can thus survive the loss of its
+second node, and one of two equal data centers can continue alone. Any two quorums of the same
+topology intersect.
 
-The map is a value: all nodes that know the same epoch know the same document, byte for byte. That
-is a msgpack array (`_Document`). Names are written once; a row is one byte per owner, its index
-among the members. So a map of 1024 partitions with N=3 takes some 3 KiB, and three times that while
-it moves. `steps` says which map may follow which.
+**Encoding.** All nodes at the same epoch hold the same document, byte for byte. The document is a
+msgpack array (`_Document`). Names appear once, and a replica set takes one byte per replica: its
+index among the members. A topology of 1024 partitions with N=3 takes about 3 KiB, or three times
+that during a change.
+
+`transitions` defines which topology may follow which.
 """
 
 from __future__ import annotations
@@ -46,7 +49,7 @@ FORMAT_VERSION = 1
 
 
 class Phase(IntEnum):
-    """How far a change has come."""
+    """The phase of a membership change."""
 
     STABLE = 1
     PENDING = 2
@@ -54,7 +57,7 @@ class Phase(IntEnum):
 
 
 class GoalServer(msgspec.Struct, frozen=True, array_like=True):
-    """A member as it shall be in the end."""
+    """A member's name, capacity and zone once the goal is reached."""
 
     name: str
     capacity: float
@@ -62,67 +65,69 @@ class GoalServer(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Goal(msgspec.Struct, frozen=True):
-    """Where a sequence of changes leads. Members that it does not list leave on the way.
+    """The target of a sequence of changes. Members that are not listed are decommissioned.
 
-    A row takes only a few new owners at a time, so a goal may take several changes. The map has it,
-    so any node can begin the next one.
+    A replica set accepts only a few new replicas at a time, so a goal can take several changes. The
+    goal is stored in the topology so that any node can start the next change.
     """
 
     servers: tuple[GoalServer, ...]
-    """By name."""
+    """The final members, sorted by name."""
     placement: Placement
 
     @classmethod
     def of(cls, servers: Iterable[Server], placement: Placement) -> Goal:
-        """These servers, with what they shall own."""
+        """Create the goal in which `servers` have the given placement."""
         ordered = sorted(servers, key=attrgetter("name"))
-        named = tuple(GoalServer(one.name, float(one.capacity), one.zone) for one in ordered)
-        return cls(named, placement)
+        nodes = tuple(GoalServer(node.name, float(node.capacity), node.zone) for node in ordered)
+        return cls(nodes, placement)
 
 
 class ClusterMap(msgspec.Struct, frozen=True, dict=True):
-    """One epoch of the cluster; the first, unless it says otherwise. Equal maps have equal
-    documents and hashes."""
+    """The cluster topology at one epoch. Equal topologies have equal encodings and hashes."""
 
     members: tuple[Server, ...]
-    """By name."""
+    """The members, sorted by name."""
     old: Placement
     new: Placement | None = None
-    """None while the phase is STABLE."""
+    """The placement being moved to, or None in the STABLE phase."""
     phase: Phase = Phase.STABLE
     epoch: int = 1
     previous_hash: bytes = NO_PREVIOUS
-    """Hash of the map before, `NO_PREVIOUS` for the first. 16 bytes."""
+    """The 16-byte hash of the previous topology, or `NO_PREVIOUS` for the first."""
     goal: Goal | None = None
-    """None when there is nothing left to do."""
+    """The goal being worked toward, or None if no changes remain."""
     removed: tuple[str, ...] = ()
-    """Uuids of disks that are refused for good, ascending."""
+    """The sorted UUIDs of disks that have been permanently removed from the cluster."""
     ring_epoch: int = 1
-    """The epoch in which rows or phase changed last. Reads and writes need to agree on this one
-    only: a new disk under an old name is none of their business."""
+    """The last epoch in which the replica sets or the phase changed.
+
+    Reads and writes need to agree on this epoch only, because replacing a member's disk does not
+    affect them.
+    """
     ring_previous: bytes = NO_PREVIOUS
-    """Hash of the map before that one."""
+    """The hash of the topology that preceded `ring_epoch`."""
 
     @classmethod
     def from_document(cls, document: bytes) -> ClusterMap:
-        """The map of a document. Raises `ProtocolError` if it is not exactly one valid map."""
+        """Decode a topology. Raise `ProtocolError` if `document` is invalid or not canonical."""
         try:
-            found = _decoder.decode(document)
+            decoded = _decoder.decode(document)
         except UNREADABLE as error:
             raise _invalid(str(error)) from error
-        fields = structs.asdict(found)
+        fields = structs.asdict(decoded)
         if fields.pop("version") != FORMAT_VERSION:
-            raise _invalid(f"format version is {found.version}, expected {FORMAT_VERSION}")
-        names = [member.name for member in found.members]
-        fields["old"] = _placement_of(found.old, names)
-        fields["new"] = _placement_of(found.new, names) if found.new else None
-        if found.goal is not None:
-            servers, tables = found.goal
+            raise _invalid(f"format version is {decoded.version}, expected {FORMAT_VERSION}")
+        names = [member.name for member in decoded.members]
+        fields["old"] = _placement_of(decoded.old, names)
+        fields["new"] = _placement_of(decoded.new, names) if decoded.new else None
+        if decoded.goal is not None:
+            servers, tables = decoded.goal
             fields["goal"] = Goal(servers, _placement_of(tables, names))
         cluster_map = cls(**fields)
-        contradiction = next(cluster_map.contradictions(), "")
-        if contradiction:
-            raise _invalid(contradiction)
+        problem = next(cluster_map.contradictions(), "")
+        if problem:
+            raise _invalid(problem)
         if cluster_map.document != document:
             raise _invalid("encoding is not canonical")
         return cluster_map
@@ -132,10 +137,14 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
         """The canonical encoding."""
         names = [member.name for member in self.members]
 
-        def tables(one: Placement | None) -> tuple[_Table, ...]:
-            if one is None:
+        def tables(placement: Placement | None) -> tuple[_Table, ...]:
+            if placement is None:
                 return ()
-            return (_Table("", one.n, one.r, one.w, encode_rows(one.rows, names)),)
+            return (
+                _Table(
+                    "", placement.n, placement.r, placement.w, encode_rows(placement.rows, names)
+                ),
+            )
 
         fields = structs.asdict(self)
         fields["old"], fields["new"] = tables(self.old), tables(self.new)
@@ -145,72 +154,75 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def hash(self) -> bytes:
-        """MurmurHash3 x64 128 of the document. 16 bytes."""
+        """The 16-byte MurmurHash3 (x64, 128 bits) of the encoded topology."""
         return mmh3.mmh3_x64_128_digest(self.document)
 
     @cached_property
     def by_name(self) -> dict[str, Server]:
-        """The members."""
+        """The members, keyed by name."""
         return {member.name: member for member in self.members}
 
     @cached_property
     def centers(self) -> Mapping[str, str]:
-        """Member → its data center; empty where the cluster names none."""
+        """The data center of each member, or an empty mapping if the cluster has none."""
         return {member.name: member.center for member in self.members if member.center}
 
     @cached_property
     def voters(self) -> tuple[Server, ...]:
-        """Who decides on the next map, by name."""
+        """The members that vote on the next topology, sorted by name."""
         return tuple(member for member in self.members if member.votes)
 
     @cached_property
     def lost(self) -> frozenset[str]:
-        """Members whose disks never return."""
+        """The names of members whose disks are permanently lost."""
         return frozenset(member.name for member in self.members if member.lost)
 
     @cached_property
     def moves(self) -> tuple[Move, ...]:
-        """What moves, for all owners together and then for each data center; none at rest."""
+        """The current change, first for all replicas together and then for each data center.
+
+        Empty in the STABLE phase.
+        """
         return () if self.new is None else tuple(moves(self.old, self.new, self.centers))
 
     @property
     def changes(self) -> tuple[Change, ...]:
-        """The partitions that move; none at rest."""
+        """The replica changes of the moving partitions. Empty in the STABLE phase."""
         return self.moves[0].changes if self.moves else ()
 
     @cached_property
     def gainers(self) -> frozenset[str]:
-        """Everybody who gains a partition."""
+        """The nodes that gain at least one partition in the current change."""
         return frozenset(name for change in self.changes for name in change.gainers)
 
     @property
     def has_work(self) -> bool:
-        """Whether the map itself asks for a successor."""
+        """Whether another topology must follow, because a change or a goal is unfinished."""
         return self.phase != Phase.STABLE or self.goal is not None
 
     @property
     def read(self) -> Placement:
-        """The rows that answer reads."""
+        """The placement that serves reads."""
         return self.new if self.new is not None and self.phase == Phase.SWITCHED else self.old
 
     @property
     def written(self) -> tuple[Placement, ...]:
-        """The rows in each of which a write needs W; the last remain when a change is through."""
+        """The placements in which a write needs W acknowledgments. The last outlives the change."""
         return (self.old,) if self.new is None else (self.old, self.new)
 
     @property
     def ring(self) -> PartitionMap:
-        """The same rows, as the data path and clients use them."""
+        """The read placement as a `PartitionMap`, for the data path and for clients."""
         names = tuple(member.name for member in self.members)
         return PartitionMap(self.ring_epoch, self.ring_previous, names, self.read.rows)
 
     def lists(self, name: str, uuid: str) -> bool:
-        """Whether this disk is the member of that name."""
+        """Return whether member `name` exists and has the disk `uuid`."""
         member = self.by_name.get(name)
         return member is not None and member.uuid == uuid
 
     def contradictions(self) -> Iterator[str]:
-        """What is wrong with the map; nothing if it is well formed."""
+        """Yield a message for each way in which the topology is malformed."""
         for epoch, previous in (
             (self.epoch, self.previous_hash),
             (self.ring_epoch, self.ring_previous),
@@ -245,31 +257,30 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
 
 
 def is_quorum(cluster_map: ClusterMap, uuids: Collection[str]) -> bool:
-    """Whether these disks may decide on the successor of a map. Those without a vote count for
-    nothing."""
+    """Return whether these disks can decide the next topology. Non-voters are ignored."""
     return can_decide([voter.uuid for voter in cluster_map.voters], uuids)
 
 
 def can_decide(voters: Sequence[str], agreeing: Collection[str]) -> bool:
-    """The same, where these are the voters, in the order of their names."""
+    """Return whether `agreeing` contains a quorum of `voters`, which must be in node name order."""
     votes = sum(voter in agreeing for voter in voters)
     return 2 * votes > len(voters) or (2 * votes == len(voters) and voters[0] in agreeing)
 
 
 class _Table(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A placement."""
+    """The encoded form of a placement."""
 
     unused: str
-    """Always ""."""
+    """A reserved field that is always ""."""
     n: int
     r: int
     w: int
     owners: bytes
-    """N bytes for each partition: indices into the members."""
+    """N bytes per partition, each an index into the members."""
 
 
 class _Document(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What is stored and sent. Old, new and wanted rows are each a list of exactly one table."""
+    """The storage and wire format of a topology. Each placement is a list of exactly one table."""
 
     version: int
     epoch: int
@@ -288,7 +299,7 @@ _decoder = msgspec.msgpack.Decoder(_Document)
 
 
 def _placement_of(tables: tuple[_Table, ...], names: Sequence[str]) -> Placement:
-    """The only placement in a list."""
+    """Decode a placement from a list of exactly one table, or raise `ProtocolError`."""
     if len(tables) != 1 or tables[0].unused:
         raise _invalid("expected exactly one placement")
     [table] = tables

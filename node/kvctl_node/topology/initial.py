@@ -1,8 +1,8 @@
-"""The first map of a cluster, as kvctl and every node compute it from the configuration.
+"""The initial topology, which kvctl and every node compute from the configuration.
 
-The id of a founder's disk is computed from the cluster's id and the node's name, so every node
-knows the ids of all founders. A later disk, or one that may have forgotten something, draws a
-random id.
+The disk UUID of a founding member is derived from the cluster ID and the node name, so every node
+knows the UUIDs of all founding members. A replacement disk, or a disk that may have lost state,
+gets a random UUID.
 """
 
 from __future__ import annotations
@@ -21,14 +21,15 @@ from kvctl_node.topology.placement import Placement
 
 
 def founding_uuid(cluster_id: str, name: str) -> str:
-    """The id of the disk with which a founder begins: 32 hexadecimal digits."""
+    """Return the UUID of a founding member's first disk, as 32 hexadecimal digits."""
     return mmh3.mmh3_x64_128_digest(f"{cluster_id} {name}".encode()).hex()
 
 
 def servers_of(config: ClusterConfig) -> tuple[Server, ...]:
-    """The nodes of a configuration as members, by name.
+    """Return the configured nodes as members, sorted by name.
 
-    Where they are reached the configuration says; ports may change while the map does not.
+    Addresses are omitted and stay in the configuration, because ports can change without a new
+    topology.
     """
     return tuple(
         Server(
@@ -43,7 +44,7 @@ def servers_of(config: ClusterConfig) -> tuple[Server, ...]:
 
 
 def founding_map(config: ClusterConfig) -> ClusterMap:
-    """Epoch 1: the nodes of the configuration, with what the claim gives them."""
+    """Return the topology for epoch 1, with the ring divided among the configured nodes."""
     members, replicas = servers_of(config), config.replicas or {"": config.quorum.n}
     rows = _first_rows(members, tuple(replicas.items()), config.partitions)
     return ClusterMap(members, Placement(config.quorum.r, config.quorum.w, rows))

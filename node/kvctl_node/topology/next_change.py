@@ -1,14 +1,14 @@
-"""One change on the way from a placement to the one that is wanted.
+"""The next intermediate placement on the way to a goal.
 
-A row takes a few new owners at a time (`gainers_at_once`); what is further away takes several
-changes, one after the other. With N=3 and W=2 it is one at a time:
+A replica set accepts only a few new replicas at a time (`max_incoming_replicas`), so a distant goal
+takes several consecutive changes. With N=3 and W=2, each change replaces one replica:
 
     old a b c   ──▶   c d b   ──▶   c d e   goal
 
-N grows in steps for the same reason: from 1 to 3 by way of 2. It shrinks at once.
+For the same reason N grows in steps, from 1 to 2 to 3. N shrinks in a single step.
 
-With several data centers a change concerns the owners in one of them, so that it needs nothing of
-the others.
+With several data centers, each change affects only one of them, so it does not depend on the
+others.
 """
 
 from __future__ import annotations
@@ -27,20 +27,22 @@ def toward(
     lost: frozenset[str] = frozenset(),
     centers: Mapping[str, str] = ONE_CENTER,
 ) -> Placement:
-    """The placement after the next change; `goal` itself when it is within reach.
+    """Return the placement after the next change, which is `goal` if one change reaches it.
 
-    Owners whose disks are `lost` are replaced all at once: they stop writes, and not their
-    successors. `centers`: node → its data center, if there are several.
-    Repeated, it reaches any goal: every change leaves each row nearer to it.
+    Every change brings each affected replica set closer to the goal, so repeated calls reach any
+    goal. All `lost` replicas are replaced in a single change, because they block writes and their
+    replacements do not.
     """
     if not centers:
         return _nearer(old, goal, lost)
-    parts, wanted = by_center(old, centers), by_center(goal, centers)
-    differing = [one for one, part in parts.items() if part.rows != wanted.get(one, part).rows]
+    parts, goal_parts = by_center(old, centers), by_center(goal, centers)
+    differing = [
+        name for name, part in parts.items() if part.rows != goal_parts.get(name, part).rows
+    ]
     if differing:
-        # Where disks are lost first: a quorum may be missing there.
-        center = min(differing, key=lambda one: lost.isdisjoint(parts[one].owners()))
-        parts[center] = _nearer(parts[center], wanted[center], lost)
+        # Start with a data center that has lost disks, because it may lack a quorum.
+        dc = min(differing, key=lambda name: lost.isdisjoint(parts[name].owners()))
+        parts[dc] = _nearer(parts[dc], goal_parts[dc], lost)
     n = sum(part.n for part in parts.values())
     r, w = (goal.r, goal.w) if n == goal.n else (majority(n), majority(n))
     return all_centers(parts.values(), r, w)
@@ -48,22 +50,22 @@ def toward(
 
 def _nearer(old: Placement, goal: Placement, lost: frozenset[str]) -> Placement:
     n = goal.n
-    # One owner more than now is always within reach of one change.
+    # A single change can always add one replica.
     while n > old.n + gainers_at_once(n, min(goal.w, n)):
         n -= 1
     r, w = min(goal.r, n), min(goal.w, n)
     rows = []
-    for before, wanted in zip(old.rows, goal.rows, strict=True):
-        gainers_max = max(gainers_at_once(n, w), len(lost.intersection(before)))
-        rows.append(_row_toward(before, wanted, n=n, gainers_max=gainers_max))
+    for before, target in zip(old.rows, goal.rows, strict=True):
+        incoming_max = max(gainers_at_once(n, w), len(lost.intersection(before)))
+        rows.append(_row_toward(before, target, n=n, gainers_max=incoming_max))
     return Placement(r, w, tuple(rows))
 
 
 def _row_toward(old: Row, goal: Row, *, n: int, gainers_max: int) -> Row:
-    """`n` owners: those who stay, as many gainers as may come, and losers in the places left."""
-    gainers = [name for name in goal if name not in old]
-    if len(goal) == n and len(gainers) <= gainers_max:
+    """Return `n` replicas: those that stay, then the allowed incoming ones, then outgoing ones."""
+    incoming = [name for name in goal if name not in old]
+    if len(goal) == n and len(incoming) <= gainers_max:
         return goal
-    stayers = [name for name in goal if name in old]
-    losers = [name for name in old if name not in goal]
-    return tuple([*stayers, *gainers[:gainers_max], *losers][:n])
+    staying = [name for name in goal if name in old]
+    outgoing = [name for name in old if name not in goal]
+    return tuple([*staying, *incoming[:gainers_max], *outgoing][:n])

@@ -1,18 +1,19 @@
-"""A placement: for every partition the row of its owners, and how many of them make a quorum.
+"""Replica placement: the replica set of every partition, with its quorum sizes.
 
-A row's quorums belong to it. While a partition moves, two rows are in use at once, and a write that
-counts W in one of them says nothing about the other.
+Quorums are counted per replica set. A moving partition uses two sets at the same time, and W
+acknowledgments in one set imply nothing about the other.
 
-In a row that replaces another, an owner of the new row only is a **gainer**, one of the old row
-only a **loser**. They are paired in order: a gainer takes the place of its loser.
+A node that is only in the new set is an **incoming** replica (a gainer), and a node that is only in
+the old set is an **outgoing** replica (a loser). They are paired in order, and each incoming
+replica replaces its outgoing counterpart.
 
-In a cluster of several data centers a row has the owners in the first center, then those in the
-next (`ownership.ring.claim`). Quorums are counted in two ways there: R and W among all owners
-of a row, and a majority among those in each center (`kvctl_node.config.data_centers`).
+With several data centers, a replica set lists the replicas in the first data center, then those in
+the next (`kvctl_node.ring.claim`). Quorums are then counted in two ways: R and W among all
+replicas, and a majority within each data center (`kvctl_node.config.data_centers`).
 
     partition 7   n1 n2 n3 │ n4 n5    R=3 W=3 of all; 2 of n1 n2 n3; 2 of n4 n5
 
-A rule about old and new rows has to hold for each way of counting (`moves`).
+Every rule about old and new replica sets must hold for both ways of counting (`moves_by_scope`).
 """
 
 from __future__ import annotations
@@ -27,19 +28,19 @@ from kvctl_node.ring.partition_map import Row
 
 
 class Change(msgspec.Struct, frozen=True):
-    """What becomes of one partition between two placements."""
+    """The incoming and outgoing replicas of one partition between two placements."""
 
     partition: int
     gainers: Row
     losers: Row
 
     def replaced_by(self, gainer: str) -> str:
-        """The loser whose place somebody takes, "" if that is nobody's."""
+        """Return the outgoing replica that `incoming` replaces, or "" if there is none."""
         return dict(zip(self.gainers, self.losers, strict=False)).get(gainer, "")
 
 
 class Placement(msgspec.Struct, frozen=True):
-    """The rows of all partitions, with R and W. 1 <= R, W <= N."""
+    """The replica sets of all partitions, with quorum sizes 1 <= R, W <= N."""
 
     r: int
     w: int
@@ -47,26 +48,26 @@ class Placement(msgspec.Struct, frozen=True):
 
     @property
     def n(self) -> int:
-        """N, the owners of every partition."""
+        """The replication factor, N."""
         return len(self.rows[0])
 
     def changes_to(self, new: Placement) -> tuple[Change, ...]:
-        """The partitions whose owners or quorums differ; the order of owners does not matter."""
+        """Return the partitions whose replicas or quorum sizes differ, ignoring replica order."""
         changes = []
-        has_other_quorums = (self.r, self.w) != (new.r, new.w)
+        quorums_differ = (self.r, self.w) != (new.r, new.w)
         for partition, (before, after) in enumerate(zip(self.rows, new.rows, strict=True)):
-            gainers = tuple(name for name in after if name not in before)
-            losers = tuple(name for name in before if name not in after)
-            if gainers or losers or has_other_quorums:
-                changes.append(Change(partition, gainers, losers))
+            incoming = tuple(name for name in after if name not in before)
+            outgoing = tuple(name for name in before if name not in after)
+            if incoming or outgoing or quorums_differ:
+                changes.append(Change(partition, incoming, outgoing))
         return tuple(changes)
 
     def owners(self) -> frozenset[str]:
-        """Everybody who owns anything."""
+        """Return the nodes that replicate at least one partition."""
         return frozenset(name for row in frozenset(self.rows) for name in row)
 
     def contradictions(self, members: frozenset[str]) -> Iterator[str]:
-        """What is wrong with the placement, if only `members` may own anything."""
+        """Yield a message for each problem, given that only `members` may hold replicas."""
         if not self.rows:
             yield "the placement has no token ranges"
             return
@@ -80,7 +81,7 @@ class Placement(msgspec.Struct, frozen=True):
 
 
 class Move(NamedTuple):
-    """Rows before and after, of all owners or of those in one data center."""
+    """A placement change, covering either all replicas or those in one data center."""
 
     old: Placement
     new: Placement
@@ -88,48 +89,49 @@ class Move(NamedTuple):
 
 
 def by_center(placement: Placement, centers: Mapping[str, str]) -> dict[str, Placement]:
-    """The owners in each data center, as a placement of their own, in the order of the rows.
+    """Split a placement into one placement per data center, in replica-set order.
 
-    `centers`: node → its data center; a cluster that names none has one called "". Every row has as
-    many owners in each of them.
+    A cluster without data centers has a single one named "". All replica sets must have the same
+    number of replicas in a given data center.
     """
-    names = [centers.get(name, "") for name in placement.rows[0]]
+    dcs = [centers.get(name, "") for name in placement.rows[0]]
     parts = {}
-    for center in dict.fromkeys(names):
-        start, n = names.index(center), names.count(center)
+    for dc in dict.fromkeys(dcs):
+        start, n = dcs.index(dc), dcs.count(dc)
         rows = tuple([row[start : start + n] for row in placement.rows])
-        parts[center] = Placement(majority(n), majority(n), rows)
+        parts[dc] = Placement(majority(n), majority(n), rows)
     return parts
 
 
 def all_centers(parts: Iterable[Placement], r: int, w: int) -> Placement:
-    """The inverse of `by_center`."""
+    """Combine per-data-center placements into one. This is the inverse of `split_by_dc`."""
     rows = zip(*(part.rows for part in parts), strict=True)
     return Placement(r, w, tuple(tuple(name for part in row for name in part) for row in rows))
 
 
 def moves(old: Placement, new: Placement, centers: Mapping[str, str]) -> Iterator[Move]:
-    """A change of rows, once for each way in which quorums are counted in them."""
+    """Yield the change for each quorum scope: all replicas, then each data center."""
     yield Move(old, new, old.changes_to(new))
     if centers:
         after = by_center(new, centers)
-        for center, before in by_center(old, centers).items():
-            yield Move(before, after[center], before.changes_to(after[center]))
+        for dc, before in by_center(old, centers).items():
+            yield Move(before, after[dc], before.changes_to(after[dc]))
 
 
 def is_thinner(old: Placement, new: Placement, change: Change) -> bool:
-    """Whether the owners that stay must check that they have everything, too, not only the gainers.
+    """Return whether the replicas that stay must catch up, as well as the incoming ones.
 
-    So it is where a row loses more owners than it gains (of a, b and c, without c only b may have
-    what b and c took), and where reads become too small for the writes before.
+    This is the case if the set loses more replicas than it gains: when c leaves {a, b, c}, only b
+    may have a write that b and c acknowledged. It is also the case if the new read quorum is too
+    small to overlap every earlier write quorum.
     """
     return len(change.losers) > len(change.gainers) or old.w + new.r <= new.n
 
 
 def gainers_at_once(n: int, w: int) -> int:
-    """How many of the N owners of a row may be new.
+    """Return how many of a partition's N replicas may be new in one change.
 
-    Those who stay make W by themselves then, so a joiner that dies stops no strict write. With
-    W = N nobody can be spared, and one it is.
+    The replicas that stay can then reach W on their own, so a joining node that fails blocks no
+    strict write. With W = N no replica can be spared, and the limit is one.
     """
     return max(1, n - w)

@@ -1,8 +1,8 @@
-"""The plan of a change: from the servers that shall be there to who owns what, and what it costs.
+"""Rebalance planning: the target placement for a desired set of nodes, and its cost.
 
-The claim (`kvctl_node.ring.claim`) finds the placement with the fewest moves; `steps` cut
-the way there into changes. The plan is a function of the map and of the servers wanted, so it can
-be shown first and applied later: under the same map it is the same plan.
+The claim algorithm (`kvctl_node.ring.claim`) finds the placement with the fewest moves, and
+`transitions` splits the way there into changes. A plan depends only on the current topology and the
+desired nodes, so it can be previewed and then applied later, as long as the topology is the same.
 """
 
 from __future__ import annotations
@@ -24,36 +24,36 @@ from kvctl_node.topology.transitions import begin, finish, switch
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """One goal, and the way to it."""
+    """A goal and the sequence of changes that reaches it."""
 
     current: ClusterMap
     goal: Goal
     changes: tuple[ClusterMap, ...]
-    """The map that begins each change on the way. The first is to be proposed."""
+    """The PENDING topology that starts each change, in order."""
 
     @property
     def first_map(self) -> ClusterMap:
-        """The map to propose."""
+        """The topology to propose in order to start the plan."""
         return self.changes[0]
 
     @property
     def version(self) -> str:
-        """What the plan was made from: it can be applied as long as that map is in force."""
+        """The ID of the base topology. The plan is valid while that topology is active."""
         return f"{self.current.epoch}-{self.current.hash.hex()[:12]}"
 
     @property
     def copies(self) -> int:
-        """Replicas of partitions that have to be copied, over all changes."""
-        return sum(len(one.gainers) for begun in self.changes for one in begun.changes)
+        """The number of partition replicas that must be streamed, over all changes."""
+        return sum(len(change.gainers) for topology in self.changes for change in topology.changes)
 
     @property
     def alters(self) -> bool:
-        """Whether the members, or what they own, become other ones than now."""
-        now = Goal.of(self.current.members, self.current.old)
-        return self.copies > 0 or self.goal.servers != now.servers
+        """Whether the plan changes the members or the partitions that they own."""
+        existing = Goal.of(self.current.members, self.current.old)
+        return self.copies > 0 or self.goal.servers != existing.servers
 
     def shares(self) -> dict[str, tuple[float, float]]:
-        """Per server the fraction of all replicas it owns, before and after."""
+        """Return each node's fraction of all replicas before and after the plan."""
         before, after = shares_of(self.current.old.rows), shares_of(self.goal.placement.rows)
         names = sorted({*before, *after})
         return {name: (before.get(name, 0.0), after.get(name, 0.0)) for name in names}
@@ -62,11 +62,11 @@ class Plan(msgspec.Struct, frozen=True):
 def make_plan(
     current: ClusterMap, servers: Sequence[Server], *, quorum: QuorumConfig | None = None
 ) -> Plan:
-    """How to get from a map at rest to exactly these servers, members or not.
+    """Plan the bootstraps and decommissions that make `servers` the exact set of members.
 
-    `quorum`: R and W in the end, with N as it is; None leaves them, but the N of a small cluster or
-    data center follows its size. Raises `ConfigError` if the servers cannot hold N replicas, and if
-    another change is under way.
+    `quorum` sets the final R and W and leaves N unchanged. With None, R and W are kept, except that
+    N follows the size of a small cluster or data center. Raise `ConfigError` if the nodes cannot
+    hold N replicas or another change is in progress.
     """
     if current.has_work:
         raise ConfigError(
@@ -74,7 +74,7 @@ def make_plan(
             hint="wait for that change to finish, or cancel it",
         )
     goal = Goal.of(servers, _wanted_placement(current, servers, quorum))
-    joiners = [one for one in servers if one.name not in current.by_name]
+    joiners = [node for node in servers if node.name not in current.by_name]
     changes = [begin(current, goal, joiners)]
     while (after := finish(switch(changes[-1]))).goal is not None:
         changes.append(begin(after, goal))
@@ -84,24 +84,24 @@ def make_plan(
 def _wanted_placement(
     current: ClusterMap, servers: Sequence[Server], quorum: QuorumConfig | None
 ) -> Placement:
-    """What these servers shall own. Raises `ConfigError`."""
+    """Return the placement for `servers`, or raise `ConfigError` if there is none."""
     before = current.old
     parts = by_center(before, current.centers)
-    members = Counter(one.center for one in current.members)
-    wanted = Counter(one.center for one in servers)
-    for center in wanted.keys() - members.keys():
-        raise no_such_center(center, tuple(dict.fromkeys(current.centers.values())))
-    for center in members.keys() - wanted.keys():
-        emptied = f"data center {center}" if center else "the cluster"
+    current_sizes = Counter(node.center for node in current.members)
+    target_sizes = Counter(node.center for node in servers)
+    for dc in target_sizes.keys() - current_sizes.keys():
+        raise no_such_center(dc, tuple(dict.fromkeys(current.centers.values())))
+    for dc in current_sizes.keys() - target_sizes.keys():
+        emptied = f"data center {dc}" if dc else "the cluster"
         raise ConfigError(
             f"cannot remove the last node of {emptied}",
             hint="keep at least one node in each data center",
         )
     replicas = {
-        center: part.n if quorum else _n_of(part.n, members[center], wanted[center])
-        for center, part in parts.items()
+        dc: part.n if quorum else _n_of(part.n, current_sizes[dc], target_sizes[dc])
+        for dc, part in parts.items()
     }
-    previous = {center: part.rows for center, part in parts.items()}
+    previous = {dc: part.rows for dc, part in parts.items()}
     rows = share_out(servers, replicas, partitions=len(before.rows), previous=previous)
     n = len(rows[0])
     if quorum is not None:
@@ -111,5 +111,5 @@ def _wanted_placement(
 
 
 def _n_of(n: int, members: int, wanted: int) -> int:
-    """N follows the number of servers where there are few, and stays what it is elsewhere."""
+    """Return the new N, which follows the node count in a small cluster and is otherwise kept."""
     return min(SMALL_N_MAX, wanted) if n == min(SMALL_N_MAX, members) else n

@@ -1,16 +1,17 @@
-"""The steps from one map to the next, and the test of whether a map may follow another.
+"""The legal transitions from one topology to the next.
 
-              begin                switch                 finish
+           begin_change         switch_reads          finish_change
     STABLE ───────────▶ PENDING ───────────▶ SWITCHED ───────────▶ STABLE
     (old)  ◀─────────── (old, new)           (old, new)            (new, now old)
-              cancel
+           cancel_change
 
-In any phase, besides: `declare_lost` (a disk never returns) and `admit_disk` (a member has a new
-one). There is no way back from SWITCHED: reads have begun to rely on the new rows alone.
+Bootstrap and decommission both follow this sequence. Two more transitions are legal in any phase:
+`declare_lost` (a disk will never return) and `admit_disk` (a member has a new disk). A change
+cannot be canceled in SWITCHED, because reads already rely on the new replica sets alone.
 
-Each step is a function of the map before and a few arguments. So a node that is asked to accept a
-map computes what the map should be, and compares (`why_illegal`). It need not trust the proposer,
-and it never accepts a map that follows another one than its own.
+Each transition is a function of the previous topology and a few arguments. An acceptor can
+therefore recompute a proposed topology and compare the two (`transition_error`). It does not need
+to trust the proposer, and it never accepts a topology that does not extend its own.
 """
 
 from __future__ import annotations
@@ -27,26 +28,26 @@ from kvctl_node.topology.next_change import toward
 from kvctl_node.topology.placement import Placement
 
 FORCED_EPOCHS: Final = 1 << 20
-"""Far more epochs than a cluster ever decides."""
+"""The epoch jump of a forced topology, far larger than any cluster reaches through consensus."""
 
 
 def begin(current: ClusterMap, goal: Goal, joiners: Iterable[Server] = ()) -> ClusterMap:
-    """STABLE → PENDING: the first change on the way to a goal, or the next one.
+    """Start the first or next change toward `goal` (STABLE → PENDING).
 
-    `joiners`: servers of the goal that are no members yet. Members that own nothing any more, and
-    are not in the goal, leave.
+    `joiners` are the nodes in the goal that are not members yet, and they begin to bootstrap.
+    Members that are not in the goal and own nothing after this change are decommissioned.
     """
     epoch, joiners = current.epoch + 1, tuple(joiners)
     old = _weakest(current.old, goal.placement)
-    centers = {**current.centers, **{one.name: one.center for one in joiners if one.center}}
-    new = toward(old, goal.placement, current.lost, centers)
-    stay = new.owners() | {server.name for server in goal.servers}
+    dc_by_node = {**current.centers, **{node.name: node.center for node in joiners if node.center}}
+    new = toward(old, goal.placement, current.lost, dc_by_node)
+    staying = new.owners() | {server.name for server in goal.servers}
     members = [
-        member if member.name in stay else structs.replace(member, standing=Standing.LEAVING)
+        member if member.name in staying else structs.replace(member, standing=Standing.LEAVING)
         for member in current.members
     ]
     members += [
-        structs.replace(one, standing=Standing.JOINING, joined_epoch=epoch) for one in joiners
+        structs.replace(node, standing=Standing.JOINING, joined_epoch=epoch) for node in joiners
     ]
     return _ring_after(
         current,
@@ -59,11 +60,11 @@ def begin(current: ClusterMap, goal: Goal, joiners: Iterable[Server] = ()) -> Cl
 
 
 def _weakest(old: Placement, goal: Placement) -> Placement:
-    """The old rows with the smallest R and W that may have been in use there.
+    """Return the old placement with the smallest R and W that may have been in use.
 
-    People may set both while the cluster runs, and the map learns of it with the next change. What
-    fewer had to acknowledge has to be looked for at more owners, and whoever needs fewer answers is
-    misled by fewer stragglers.
+    An operator can change R and W at run time, and the topology records the new values only with
+    the next change. With a smaller W, streaming must consult more replicas to find every write.
+    With a smaller R, fewer lagging replicas are enough to cause a stale read.
     """
     if old.n != goal.n:
         return old
@@ -71,20 +72,21 @@ def _weakest(old: Placement, goal: Placement) -> Placement:
 
 
 def cancel(current: ClusterMap) -> ClusterMap:
-    """PENDING → STABLE(old), without those who were joining; or STABLE without a further goal."""
+    """Roll back a PENDING change and drop its joining nodes, or clear the goal if STABLE."""
     members = _without(current, Standing.JOINING)
     return _ring_after(current, phase=Phase.STABLE, members=members, new=None, goal=None)
 
 
 def switch(current: ClusterMap) -> ClusterMap:
-    """PENDING → SWITCHED."""
+    """Switch reads to the new replica sets (PENDING → SWITCHED)."""
     return _ring_after(current, phase=Phase.SWITCHED)
 
 
 def finish(current: ClusterMap) -> ClusterMap:
-    """SWITCHED → STABLE(new): joiners vote, leavers are gone.
+    """Complete the change (SWITCHED → STABLE): joiners become voters and leavers are removed.
 
-    The goal stays on the map until it is reached; then its servers are what it says of them.
+    The goal stays in the topology until it is reached. At that point the members take their
+    capacities and zones from the goal.
     """
     new, goal = current.new, current.goal
     assert new is not None and goal is not None, (
@@ -92,40 +94,45 @@ def finish(current: ClusterMap) -> ClusterMap:
     )
     members = _without(current, Standing.LEAVING)
     if new == goal.placement:
-        wanted = {server.name: server for server in goal.servers}
+        goal_nodes = {server.name: server for server in goal.servers}
         members = tuple(
-            structs.replace(one, capacity=wanted[one.name].capacity, zone=wanted[one.name].zone)
-            for one in members
+            structs.replace(
+                member, capacity=goal_nodes[member.name].capacity, zone=goal_nodes[member.name].zone
+            )
+            for member in members
         )
         goal = None
     return _ring_after(current, phase=Phase.STABLE, members=members, old=new, new=None, goal=goal)
 
 
 def _without(current: ClusterMap, gone: Standing) -> tuple[Server, ...]:
-    """The members once nobody joins or leaves: those of this standing are none any more."""
+    """Return the members that do not have `removed_role`, all as voters."""
     return tuple(
-        structs.replace(one, standing=Standing.VOTER)
-        for one in current.members
-        if one.standing != gone
+        structs.replace(member, standing=Standing.VOTER)
+        for member in current.members
+        if member.standing != gone
     )
 
 
 def declare_lost(current: ClusterMap, names: Collection[str]) -> ClusterMap:
-    """The disks of these members never return: from the next map on they have no vote.
+    """Mark the disks of these members as permanently lost, which removes their votes.
 
-    On this step itself the quorum is what it was. Half of the voters cannot make themselves a
-    majority by declaring the other half lost, on both sides of a split.
+    This transition itself still needs the original quorum. Otherwise, both halves of a network
+    partition could make themselves a majority by declaring the other half lost.
     """
-    members = [structs.replace(one, lost=one.lost or one.name in names) for one in current.members]
+    members = [
+        structs.replace(member, lost=member.lost or member.name in names)
+        for member in current.members
+    ]
     return _after(current, members=tuple(members))
 
 
 def force_lost(
     current: ClusterMap, names: Collection[str], new_disks: Mapping[str, str]
 ) -> ClusterMap:
-    """As `declare_lost` and `admit_disk`, where too few are left to decide it: a person does.
+    """Apply `declare_lost` and `admit_disk` on an operator's authority, without a quorum.
 
-    The epoch leaps ahead of whatever the lost ones may have decided among themselves.
+    The epoch jumps past any topology that the lost nodes may have decided among themselves.
     """
     forced = declare_lost(current, names)
     for name, uuid in sorted(new_disks.items()):
@@ -134,16 +141,16 @@ def force_lost(
 
 
 def admit_disk(current: ClusterMap, name: str, uuid: str) -> ClusterMap:
-    """A member has a new disk: that one votes from the next map on, the former never again."""
+    """Register a member's new disk, which takes over the vote of the old disk for good."""
     admitted = structs.replace(
         current.by_name[name], uuid=uuid, joined_epoch=current.epoch + 1, lost=False
     )
-    members = [admitted if one.name == name else one for one in current.members]
+    members = [admitted if member.name == name else member for member in current.members]
     return _after(current, members=tuple(members))
 
 
 def why_illegal(current: ClusterMap, proposed: ClusterMap) -> str:
-    """Why a map may not follow the current one; "" if it may."""
+    """Return the reason why `proposed` may not follow `current`, or "" if it may."""
     if proposed.epoch != current.epoch + 1:
         return f"epoch {proposed.epoch} does not follow {current.epoch}"
     if proposed.previous_hash != current.hash:
@@ -154,12 +161,12 @@ def why_illegal(current: ClusterMap, proposed: ClusterMap) -> str:
 
 
 def _successors(current: ClusterMap, proposed: ClusterMap) -> Iterator[ClusterMap]:
-    """What the steps make of the current map, with what the proposed one names as arguments."""
+    """Yield the legal successors of `current`, taking transition arguments from `proposed`."""
     known, goal = current.by_name, proposed.goal
     match current.phase, proposed.phase:
         case Phase.STABLE, Phase.PENDING:
-            joiners = [one for one in proposed.members if one.name not in known]
-            is_allowed = all(one.uuid not in current.removed for one in joiners)
+            joiners = [member for member in proposed.members if member.name not in known]
+            is_allowed = all(member.uuid not in current.removed for member in joiners)
             if is_allowed and goal is not None and current.goal in (None, goal):
                 yield begin(current, goal, joiners)
         case Phase.PENDING, Phase.SWITCHED:
@@ -173,20 +180,21 @@ def _successors(current: ClusterMap, proposed: ClusterMap) -> Iterator[ClusterMa
                 yield cancel(current)
             if proposed.lost - current.lost:
                 yield declare_lost(current, proposed.lost)
-            for one in proposed.members:
-                is_new = one.name in known and one.uuid != known[one.name].uuid
-                if is_new and one.uuid not in current.removed:
-                    yield admit_disk(current, one.name, one.uuid)
+            for member in proposed.members:
+                is_new = member.name in known and member.uuid != known[member.name].uuid
+                if is_new and member.uuid not in current.removed:
+                    yield admit_disk(current, member.name, member.uuid)
 
 
 def _ring_after(current: ClusterMap, **changes: object) -> ClusterMap:
-    """As `_after`, where reads or writes go elsewhere than before."""
+    """Return the next topology for a transition that changes how reads or writes are routed."""
     return _after(current, ring_epoch=current.epoch + 1, ring_previous=current.hash, **changes)
 
 
 def _after(current: ClusterMap, **changes: object) -> ClusterMap:
-    """The current map with these fields changed, one epoch on. Disks that are members no more are
-    refused for good."""
+    """Return the next topology, with `changes` applied and departed disks marked as removed."""
     after = structs.replace(current, epoch=current.epoch + 1, previous_hash=current.hash, **changes)
-    gone = {one.uuid for one in current.members} - {one.uuid for one in after.members}
-    return structs.replace(after, removed=tuple(sorted({*current.removed, *gone})))
+    departed = {member.uuid for member in current.members} - {
+        member.uuid for member in after.members
+    }
+    return structs.replace(after, removed=tuple(sorted({*current.removed, *departed})))
