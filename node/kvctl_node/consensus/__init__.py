@@ -1,19 +1,20 @@
-"""The agreement on the cluster map: one instance of Paxos for each epoch, and who drives it.
+"""Consensus on the cluster topology, with one Paxos instance per epoch.
 
-It is pure: it takes messages and the time, and returns messages. Votes and maps are stored through
-a port, and committed with the turn before any message is sent.
+The package is a pure state machine that takes messages and the time, and produces messages. Votes
+and topologies are written through the storage port and committed with the turn, before any message
+is sent.
 
-* `proposal`        one attempt to have a map decided, and one disk's votes on such attempts
-* `map_chain`       the newest map on this disk, and the one this node acts by; how a disk that may
-                    have forgotten a map finds the end of the chain
-* `member_reports`  what the members say of themselves, first hand
-* `next_map`        what the next map should be: the rules of driving a change
-* `agreement`       one node's part: it votes, drives, learns and tells
+* `paxos`: the proposer and acceptor roles.
+* `topology_log`: the newest and the active topology, and how a stale disk catches up.
+* `progress_reports`: the status that each member reports about itself.
+* `next_topology`: the rules that choose the next topology during a change.
+* `coordinator`: one node's part in consensus: proposing, voting, learning and disseminating.
 
-The life of a change:
+A membership change goes through these steps:
 
-1. A person asks a node for it (`core/admin/topology`), which proposes its first map.
-2. The voters decide, and every node begins to act by the new map.
-3. The members do what the map asks for. Then the first voter by name proposes the next map.
-4. This repeats until the map is stable.
+1. An operator sends a request to a node (`core.admin.topology`), which proposes the first topology.
+2. The voters decide on the topology, and every node activates it.
+3. The members do the work that the topology requires. The first voter by name then acts as the
+   driver and proposes the next topology.
+4. Steps 2 and 3 repeat until the topology is stable.
 """

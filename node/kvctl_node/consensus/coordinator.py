@@ -1,14 +1,14 @@
-"""One node's part in the agreement on the cluster map: it votes, drives, learns and tells.
+"""One node's part in topology consensus: proposing, voting, learning and disseminating.
 
-    MapStatus ◀──▶   who knows which map; whoever is ahead sends it          (spreading)
-    MapPrepare ──▶   promise ──▶ MapAccept ──▶ accepted ──▶ MapNews to all   (deciding)
+    MapStatus ◀──▶   compare epochs; the node that is ahead sends its topology   (dissemination)
+    MapPrepare ──▶   promise ──▶ MapAccept ──▶ accepted ──▶ MapNews to all       (Paxos)
 
-**Whose turn it is to drive.** Every voter may propose the next map. If all did so at once, they
-would outbid each other without end. So the first reachable voter by name begins, and if the map
-does not change, the next ones take over, one after the other.
+**Choosing the driver.** Any voter may propose the next topology, but simultaneous proposers would
+preempt each other indefinitely. The first reachable voter by name therefore drives a change. If the
+topology does not advance, the other voters take over one at a time.
 
-A node whose disk is in doubt only reads (`map_chain`). A removed node still sends its map to
-others, because it may be the only one left that knows the decision.
+A node with a possibly stale disk only catches up (see `topology_log`). A removed node still sends
+its topology to others, because it may be the only node that knows the decision.
 """
 
 from __future__ import annotations
@@ -41,20 +41,20 @@ from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
 from kvctl_node.topology.transitions import why_illegal
 
 ATTEMPT_S: Final = 2.0
-"""About how long a node waits before its next attempt, after one without a decision."""
+"""The average delay between proposal attempts."""
 BALLOT_BITS: Final = 63
 LOOK_S: Final = 0.25
-"""How often a node looks while there is something to do."""
+"""The tick interval while there is work to do."""
 PATIENCE_S: Final = 5.0
-"""Between the turns of one voter and the next."""
+"""How long each voter gets to drive a change before the next voter takes over."""
 UNDECIDED_PATIENCE_S: Final = 3.0
-"""The same where this node has accepted a map, which may be decided already."""
+"""The takeover delay on a node that has accepted a topology, which may already be decided."""
 RUMOUR_S: Final = 10.0
-"""How often a node at rest tells another which map it knows, in case a push was lost."""
+"""How often an idle node sends its status to a random peer, in case a topology push was lost."""
 
 
 class Agreement:
-    """The part of one node. It stores through its port and leaves what it sends in the outbox."""
+    """One node's consensus state machine, which acts through storage and the outbox."""
 
     def __init__(
         self,
@@ -69,26 +69,26 @@ class Agreement:
         self._identity = identity
         self.chain = chain
         self.next_s = 0.0
-        """When `on_tick` has something to do, on the monotonic clock."""
+        """The monotonic time at which `on_tick` is next due."""
         self.acceptor = Acceptor(storage, self.chain.newest.epoch + 1)
         self._outbox = outbox
         self._rng = rng
         self._progress = progress
         self._patient_since_s: float | None = None
-        """Since when it has been waiting for its turn to drive; None while there is nothing to."""
+        """When this node began to wait for its turn to drive, or None if there is no work."""
         self._reports = MemberReports()
         self._question = 0
-        """The number under which it asked for the end of the chain; 0 if it did not."""
+        """The ID of this node's latest catch-up query, or 0 if there is none."""
         self._proposal: Proposal | None = None
         self._next_attempt_s = 0.0
         self.wish: ClusterMap | None = None
-        """What a person wants decided next; void as soon as another map is."""
+        """The topology that an operator requested, kept until a newer one is decided."""
         self._giving_up = b"", ""
-        """The hash of the map last wished for or proposed, and why it takes a change back."""
+        """The hash of the last requested or proposed topology, with any cancellation reason."""
         self.learned_s = 0.0
-        """When the newest map came, on the monotonic clock."""
+        """The monotonic time at which the newest topology was learned."""
         self.waits: tuple[str, ...] = ()
-        """Why this node, while it drives, does not propose the next map yet."""
+        """The reasons why this node, as the driver, cannot propose the next topology yet."""
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {
@@ -101,25 +101,25 @@ class Agreement:
             MapStatus: self.on_map_status,
         }
 
-    # ------------------------------------------------------------ turns
+    # ------------------------------------------------------------ driving
 
     @property
     def uuid(self) -> str:
-        """Under which this disk votes."""
+        """The disk UUID under which this node votes."""
         return self._identity.storage_uuid
 
     @property
     def is_member(self) -> bool:
-        """Whether the newest map lists this very disk."""
+        """Whether the newest topology lists this node with its current disk."""
         return self.chain.newest.lists(self.name, self.uuid)
 
     @property
     def is_removed(self) -> bool:
-        """Whether this disk is refused for good."""
+        """Whether this node's disk has been permanently removed from the cluster."""
         return self.uuid in self.chain.newest.removed
 
     def on_tick(self, now: Instant, reachable: Collection[str]) -> None:
-        """Ask, read or drive, whatever is due."""
+        """Catch up, drive a change, or send an idle status message, whichever is due."""
         now_s = now.monotonic_s
         self.next_s = now_s + LOOK_S
         if self.chain.in_doubt or not self.is_member:
@@ -137,54 +137,56 @@ class Agreement:
 
     @property
     def is_voting(self) -> bool:
-        """Whether a next map is wished for here, or accepted."""
+        """Whether this node has a requested or an accepted topology that is still undecided."""
         return self.wish is not None or bool(self.acceptor.vote.document)
 
     @property
     def _has_work(self) -> bool:
-        """Whether somebody has to propose something."""
+        """Whether a new topology needs to be proposed."""
         return self.is_voting or self.chain.newest.has_work or self.knows_new_disk
 
     @property
     def knows_new_disk(self) -> bool:
-        """Whether a member acts on a disk that has no vote yet."""
+        """Whether some member is running on a new disk that has no vote yet."""
         return self._reports.knows_new_disk(self.chain.newest)
 
     def _work(self, now: Instant, reachable: Collection[str]) -> None:
-        """Propose what a person wants, or drive when it is this node's turn."""
+        """Propose the operator's request, or drive the change if it is this node's turn."""
         if self._patient_since_s is None:
             self._patient_since_s = now.monotonic_s + self._rng.random()
-        voters = [one.name for one in self.chain.newest.voters if one.name < self.name]
-        patience_s = PATIENCE_S * len(set(voters).intersection(reachable))
+        earlier_voters = [
+            voter.name for voter in self.chain.newest.voters if voter.name < self.name
+        ]
+        delay_s = PATIENCE_S * len(set(earlier_voters).intersection(reachable))
         if self.acceptor.vote.document:
-            patience_s = UNDECIDED_PATIENCE_S
-        is_turn = not patience_s or now.monotonic_s >= self._patient_since_s + patience_s
-        if not is_turn:
+            delay_s = UNDECIDED_PATIENCE_S
+        is_driver = not delay_s or now.monotonic_s >= self._patient_since_s + delay_s
+        if not is_driver:
             self.waits = ()
         if now.monotonic_s < self._next_attempt_s:
             return
         if self.wish is not None and why_illegal(self.chain.newest, self.wish):
-            self.wish = None  # another map came first
+            self.wish = None  # another topology was decided first
         elif self.wish is not None:
             self._propose(self.wish, now)
-        elif is_turn:
+        elif is_driver:
             self._drive(now)
 
     def on_link(self, peer: str) -> None:
-        """A peer can be reached: compare maps, and ask on where a question may have been lost."""
+        """Compare epochs with a newly connected peer, repeating any catch-up query."""
         self._outbox.send(peer, self.status(asks=self._question))
 
     def ask_for(self, wanted: ClusterMap, *, gives_up: str = "") -> None:
-        """Try to have this map decided next, until it is or another one is.
+        """Keep proposing `topology` until it or a competing topology is decided.
 
-        `gives_up`: why it takes a change back, if it does.
+        If the topology cancels a change, `cancel_reason` says why.
         """
         self.wish = wanted
         self._giving_up = wanted.hash, gives_up
         self.next_s = 0.0
 
     def _drive(self, now: Instant) -> None:
-        """Finish what may be decided already, or take the next step."""
+        """Propose an accepted topology again, since it may be decided, or else the next step."""
         newest = self.chain.newest
         if self.acceptor.vote.document:
             self._propose(ClusterMap.from_document(self.acceptor.vote.document), now)
@@ -192,26 +194,29 @@ class Agreement:
         if self._reports.is_time_to_ask(now.monotonic_s):
             self._send_to_all(self.status(asks=self._outbox.next_id()))
         self._reports.hear(self.name, self.status(), now.monotonic_s)
-        driving = next_map(newest, self._reports.of_members(newest, now.monotonic_s))
-        self.waits = driving.waits
-        if driving.proposal is not None:
-            self._giving_up = driving.proposal.hash, driving.gives_up
-            self._propose(driving.proposal, now)
+        step = next_map(newest, self._reports.of_members(newest, now.monotonic_s))
+        self.waits = step.waits
+        if step.proposal is not None:
+            self._giving_up = step.proposal.hash, step.gives_up
+            self._propose(step.proposal, now)
 
-    # ------------------------------------------------------------ spreading
+    # ------------------------------------------------------------ dissemination
 
     def status(self, *, asks: int = 0, answers: int = 0) -> MapStatus:
-        """Which map this node knows, and what it has done for it."""
+        """Return this node's newest epoch and its progress on that topology.
+
+        `asks` is a query ID that requests a response, and `answers` echoes such an ID.
+        """
         newest = self.chain.newest
-        acts_by_it = self.chain.in_force is newest
+        is_active = self.chain.in_force is newest
         return MapStatus(
             self.uuid,
             self.chain.epoch,
             newest.hash,
             self.chain.in_doubt,
             bool(self.acceptor.vote.document),
-            acts_by_it and self._progress.is_whole,
-            acts_by_it and self._progress.is_drained,
+            is_active and self._progress.is_whole,
+            is_active and self._progress.is_drained,
             asks,
             answers,
         )
@@ -221,20 +226,20 @@ class Agreement:
         self._outbox.send_to_all([name for name in names if name != self.name], message)
 
     def on_other_epoch(self, peer: str, epoch: int) -> None:
-        """A frame or gossip shows that a peer is behind or ahead."""
+        """Push the topology to a peer that is behind, or prompt a peer that is ahead to push."""
         if epoch < self.chain.epoch:
             self.push(peer)
         elif epoch > self.chain.epoch:
             self._outbox.send(peer, self.status())
 
     def push(self, peer: str) -> None:
-        """Send the newest map to a peer that is behind, once a turn."""
+        """Send the newest topology to a peer that is behind, at most once per turn."""
         queued = self._outbox.to_peers.get(peer, ())
         if not any(isinstance(message, MapNews) for message in queued):
             self._outbox.send(peer, MapNews(self.chain.newest.document))
 
     def on_map_status(self, sender: str, message: MapStatus, now: Instant) -> None:
-        """Help whoever is behind, answer who asks, and keep the rest for driving."""
+        """Record a peer's status, reconcile epochs, and respond if the status is a query."""
         newest = self.chain.newest
         self._reports.hear(sender, message, now.monotonic_s)
         if self.knows_new_disk:
@@ -250,20 +255,20 @@ class Agreement:
         self._end_reading()
 
     def read_again(self) -> None:
-        """The disk has turned out to be an old one: find the end of the chain, and do no more."""
+        """Stop proposing and voting until this stale disk has caught up with the topology log."""
         self.chain.doubt()
         self._proposal = self.wish = None
         self.next_s = 0.0
         self._read_on()
 
     def _read_on(self) -> None:
-        """Ask for the end of the chain, under a number of its own."""
+        """Query all known nodes for a newer topology, under a fresh query ID."""
         self._question = self._outbox.next_id()
         self._send_to_all(self.status(asks=self._question), also=self.chain.strangers)
         self._end_reading()
 
     def _end_reading(self) -> None:
-        """Trust the disk again, once nobody can know of a later map."""
+        """Mark the log as current once the responses rule out a newer topology."""
         if not self.chain.in_doubt or not self._question:
             return
         if self.chain.is_at_the_end(self.name, self._reports.answers_to(self._question)):
@@ -271,7 +276,7 @@ class Agreement:
             self._outbox.record("map_chain_read", epoch=self.chain.newest.epoch)
 
     def on_map_news(self, sender: str, message: MapNews, now: Instant) -> None:
-        """Learn a decided map."""
+        """Learn a decided topology."""
         self._learn(ClusterMap.from_document(message.document), now)
 
     def _learn(self, cluster_map: ClusterMap, now: Instant) -> None:
@@ -290,21 +295,21 @@ class Agreement:
             hash=cluster_map.hash.hex(),
             phase=cluster_map.phase.name.lower(),
         )
-        proposed, why = self._giving_up
-        if why and proposed == cluster_map.hash:
-            self._outbox.record("change_taken_back", epoch=cluster_map.epoch, why=why)
+        proposed_hash, cancel_reason = self._giving_up
+        if cancel_reason and proposed_hash == cluster_map.hash:
+            self._outbox.record("change_taken_back", epoch=cluster_map.epoch, why=cancel_reason)
         if self.chain.in_doubt:
-            self._read_on()  # writes may wait for whoever has just joined
+            self._read_on()  # writes may be waiting for a node that has just joined
 
     def force(self, cluster_map: ClusterMap, now: Instant) -> None:
-        """Take a map that nobody decided: a person answers for it."""
+        """Adopt a topology without consensus, on an operator's authority."""
         self._outbox.record("map_forced", epoch=cluster_map.epoch)
         self._learn(cluster_map, now)
 
-    # ------------------------------------------------------------ proposing
+    # ------------------------------------------------------------ proposer
 
     def _propose(self, wanted: ClusterMap, now: Instant) -> None:
-        """Begin an attempt, under a ballot that nobody ever used."""
+        """Start a Paxos round with a ballot that has never been used."""
         newest = self.chain.newest
         ballot = (self.acceptor.vote.promised[0] + 1, self._rng.getrandbits(BALLOT_BITS), self.name)
         self._proposal = Proposal(newest, wanted, ballot)
@@ -314,16 +319,16 @@ class Agreement:
         self.on_map_prepare(self.name, prepare, now)
 
     def _pause(self, now: Instant) -> None:
-        """Make no other attempt for a while; nobody's pause is quite as long as another's."""
+        """Delay the next attempt, with jitter so that competing proposers drift apart."""
         self._next_attempt_s = now.monotonic_s + ATTEMPT_S * self._rng.uniform(0.5, 1.5)
 
     def _own_proposal(self, ballot: Ballot) -> Proposal | None:
-        """The attempt that an answer belongs to, if it still runs."""
+        """Return the running proposal if it has this ballot, or else None."""
         proposal = self._proposal
         return proposal if proposal is not None and proposal.ballot == ballot else None
 
     def on_map_promise(self, sender: str, message: MapPromise, now: Instant) -> None:
-        """With a quorum of promises, ask to accept."""
+        """Count a promise, and send the accept request once a quorum has promised."""
         proposal = self._own_proposal(message.ballot)
         if proposal and proposal.add_promise(message.uuid, message.accepted, message.document):
             previous_hash = self.chain.newest.hash
@@ -332,26 +337,31 @@ class Agreement:
             self.on_map_accept(self.name, accept, now)
 
     def on_map_accepted(self, sender: str, message: MapAccepted, now: Instant) -> None:
-        """With a quorum of acceptances the map is decided: everybody is told, who joins and who
-        was removed, too."""
+        """Count an acceptance, and announce the decision once a quorum has accepted.
+
+        The announcement also goes to joining and removed nodes.
+        """
         proposal = self._own_proposal(message.ballot)
         if proposal and proposal.add_accepted(message.uuid):
             decided = ClusterMap.from_document(proposal.document)
-            concerned = {*self.chain.newest.by_name, *decided.by_name} - {self.name}
-            self._outbox.send_to_all(sorted(concerned), MapNews(proposal.document))
+            recipients = {*self.chain.newest.by_name, *decided.by_name} - {self.name}
+            self._outbox.send_to_all(sorted(recipients), MapNews(proposal.document))
             self._learn(decided, now)
 
     def on_map_outbid(self, sender: str, message: MapOutbid, now: Instant) -> None:
-        """Somebody else has a higher ballot: leave it to them for now."""
+        """Abandon the proposal and back off, because another proposer has a higher ballot."""
         if self._own_proposal(message.ballot):
             self._proposal = None
-            self.acceptor.promise(message.promised)  # the next attempt is to be above it
+            self.acceptor.promise(message.promised)  # so that the next ballot is higher
             self._pause(now)
 
-    # ------------------------------------------------------------ voting
+    # ------------------------------------------------------------ acceptor
 
     def _may_vote(self, sender: str, epoch: int, previous_hash: bytes) -> bool:
-        """Whether this disk has a vote in that instance. Whoever is behind is helped."""
+        """Return whether this disk votes in the given Paxos instance.
+
+        If the sender is at a different epoch, start reconciling the two nodes.
+        """
         newest = self.chain.newest
         if epoch != newest.epoch + 1:
             self.on_other_epoch(sender, epoch - 1)
@@ -359,14 +369,14 @@ class Agreement:
         return previous_hash == newest.hash and not self.chain.in_doubt and self.is_member
 
     def _answer(self, sender: str, message: PeerMessage, now: Instant) -> None:
-        """Send an answer; to itself, at once: it counts with this very commit."""
+        """Send a response. One to this node is handled inline and counts in the same commit."""
         if sender != self.name:
             self._outbox.send(sender, message)
         else:
             self.handlers()[type(message)](sender, message, now)
 
     def on_map_prepare(self, sender: str, message: MapPrepare, now: Instant) -> None:
-        """Promise, unless a higher ballot was promised."""
+        """Promise the ballot, unless a higher ballot has been promised."""
         if not self._may_vote(sender, message.epoch, message.previous_hash):
             return
         epoch, ballot = message.epoch, message.ballot
@@ -378,7 +388,7 @@ class Agreement:
         self._answer(sender, promise, now)
 
     def on_map_accept(self, sender: str, message: MapAccept, now: Instant) -> None:
-        """Accept a legal map, unless a higher ballot was promised."""
+        """Accept a legal topology, unless a higher ballot has been promised."""
         if not self._may_vote(sender, message.epoch, message.previous_hash):
             return
         epoch, ballot = message.epoch, message.ballot
@@ -391,25 +401,28 @@ class Agreement:
         self.next_s = min(self.next_s, now.monotonic_s + LOOK_S)
         self._answer(sender, MapAccepted(epoch, ballot, self.uuid), now)
 
-    # ------------------------------------------------------------ the rest
+    # ------------------------------------------------------------ membership state
 
     @property
     def coming_or_going(self) -> str:
-        """`joining` or `leaving`, as status calls it; "" for a member that stays."""
-        own, goal = self.chain.newest.by_name.get(self.name), self.chain.newest.goal
-        if own is None:
+        """This node's state for status output: `joining`, `leaving`, or "" if it is staying."""
+        member, goal = self.chain.newest.by_name.get(self.name), self.chain.newest.goal
+        if member is None:
             return "leaving" if self.is_removed else "joining"
         stays = goal is None or any(server.name == self.name for server in goal.servers)
-        if own.standing == Standing.LEAVING or not stays:
+        if member.standing == Standing.LEAVING or not stays:
             return "leaving"
-        return "joining" if own.standing == Standing.JOINING else ""
+        return "joining" if member.standing == Standing.JOINING else ""
 
     def may_stop(self) -> bool:
-        """Whether this node was removed, and enough of the others know to go on without it."""
+        """Return whether this node was removed and a quorum of the remaining voters knows that.
+
+        Only then is it safe to stop the node.
+        """
         newest = self.chain.newest
         return self.is_removed and is_quorum(newest, self._reports.who_know(newest))
 
     def check_invariants(self) -> None:
-        """Assert what must hold between turns."""
+        """Assert the invariants that hold between turns."""
         self.acceptor.check_invariants()
         assert self.acceptor.vote.epoch == self.chain.newest.epoch + 1

@@ -1,27 +1,28 @@
-"""What the next map should be: the rules of driving a change, as a function without memory.
+"""The stateless rules that choose the next topology during a membership change.
 
-The node that drives reads the map and the members' reports, and proposes the next map. It remembers
-nothing between two steps, so another node can continue at any point.
+The driver reads the current topology and the members' reports, and proposes the next topology. It
+keeps no state between steps, so another node can take over at any point.
 
-    a member has a new disk  ▶ admit it, before anything else and in any phase: voters must be able
-                               to vote
-    PENDING                  ▶ switch when the gainers are whole; cancel when they never will be
-    SWITCHED                 ▶ finish when enough old owners have switched, and leavers are drained
-    STABLE with a goal       ▶ begin the next change on the way there
+    a member has a new disk  ▶ admit the disk first, in any phase, so that the voters can vote
+    PENDING                  ▶ switch reads once streaming is done; cancel if it cannot finish
+    SWITCHED                 ▶ finish once enough old replicas have switched and every
+                               decommissioning node has drained
+    STABLE with a goal       ▶ begin the next change toward the goal
 
-**Why the switch waits.** A gainer is whole when it has everything that the owner it replaces has.
-Then it can take that owner's place in every quorum. If a row loses more owners than it gains, or R
-becomes smaller than the old W made safe, the remaining owners may lack some writes. In that case W
-owners of the new row have to be whole.
+**Why the switch waits.** An incoming replica has caught up once it has all the data of the replica
+that it replaces, and it can then take that replica's place in every quorum. The remaining replicas
+may still lack writes if a set loses more replicas than it gains, or if R becomes too small for the
+old W. In that case, W replicas of the new set must have caught up.
 
-**Why the finish waits** (the fence). Once the map is stable again, writes need the new row only. An
-old owner that has not switched still answers reads for the old row. So at most R - 1 old owners of
-any row may be left behind. Even those get a short time to follow.
+**Why the finish waits (the fence).** Once the topology is stable again, writes go only to the new
+replica set. An old replica that has not switched still serves reads for the old set, so at most R -
+1 replicas of any old set may be left behind. Even those get a short grace period.
 
-With several data centers all this holds twice: for the quorums among all owners of a row, and for
-those among its owners in each center (`ownership.topology.placement.moves`).
+With several data centers, these rules apply both to each full replica set and to its replicas in
+each data center (`topology.placement.moves_by_scope`).
 
-A map whose voters do not answer is never proposed, because no later map could be decided.
+The driver never proposes a topology that lacks a responsive quorum of voters, because no successor
+to it could be decided.
 """
 
 from __future__ import annotations
@@ -38,44 +39,46 @@ from kvctl_node.topology.placement import is_thinner
 from kvctl_node.topology.transitions import admit_disk, begin, cancel, finish, switch
 
 JOINER_GONE_S: Final = 60.0
-"""A change is cancelled when a gainer has been silent for this time."""
+"""A change is canceled if an incoming replica is unresponsive for this long."""
 BLOCKING_GONE_S: Final = 15.0
-"""The same for new owners of which writes need one that is silent."""
+"""The shorter timeout that applies if writes cannot reach W without the unresponsive nodes."""
 STRAGGLER_GONE_S: Final = 10.0
-"""How long a silent old owner is waited for, if the fence does not need it."""
+"""How long to wait for an unresponsive old replica that the fence does not require."""
 
 
 class MemberReport(msgspec.Struct, frozen=True):
-    """What a member said of itself last, and how long it has not answered since."""
+    """A member's latest status, and how long the member has been unresponsive since."""
 
     status: MapStatus
     silent_s: float
 
 
 class Driving(msgspec.Struct, frozen=True):
-    """The next map, or why there is none yet."""
+    """The next topology to propose, or the reasons why there is none yet."""
 
     proposal: ClusterMap | None
     waits: tuple[str, ...] = ()
-    """The members that are waited for, and why, for people."""
+    """Human-readable descriptions of the members that are blocking progress."""
     gives_up: str = ""
-    """Why the proposal takes the change back, for people; "" if it does not."""
+    """The human-readable reason why the proposal cancels the change, or "" if it does not."""
 
 
 def next_map(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Driving:
-    """The next map to propose. `reports`: of every member, by name."""
-    driving = _next_step(current, reports)
-    answering = {one.status.uuid for one in reports.values() if one.silent_s < STRAGGLER_GONE_S}
-    if driving.proposal is not None and not is_quorum(driving.proposal, answering):
+    """Choose the next topology to propose. `reports` must have an entry for every member."""
+    step = _next_step(current, reports)
+    responsive = {
+        report.status.uuid for report in reports.values() if report.silent_s < STRAGGLER_GONE_S
+    }
+    if step.proposal is not None and not is_quorum(step.proposal, responsive):
         return Driving(None, ("too few voters of the next topology are responding",))
-    return driving
+    return step
 
 
 def has_new_disk(current: ClusterMap, name: str, status: MapStatus) -> bool:
-    """Whether a member acts on a disk that the map does not list.
+    """Return whether a member is running on a disk that the topology does not list.
 
-    A report from before the listed disk was admitted does not show that. It may be of a disk that
-    the node had in between; to admit that one would have the present one refused for good.
+    Reports from before the listed disk was admitted are ignored. Such a report may come from an
+    intermediate disk, and admitting that disk would ban the current one permanently.
     """
     return (
         not status.in_doubt
@@ -101,26 +104,28 @@ def _next_step(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Driv
 
 
 def _after_pending(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Driving:
-    waits = tuple(dict.fromkeys(_holding_the_switch(current, reports)))
-    if not waits:
+    blockers = tuple(dict.fromkeys(_holding_the_switch(current, reports)))
+    if not blockers:
         return Driving(switch(current))
-    why = _why_given_up(current, reports)
-    return Driving(cancel(current) if why else None, waits, why)
+    cancel_reason = _why_given_up(current, reports)
+    return Driving(cancel(current) if cancel_reason else None, blockers, cancel_reason)
 
 
 def _why_given_up(current: ClusterMap, reports: Mapping[str, MemberReport]) -> str:
-    """Why the new owners will not be whole in time; "" if they may be.
+    """Return the reason why streaming will not finish in time, or "" if it still can.
 
-    It is given up sooner if fewer than W owners of some new row answer. Nobody stands in for them;
-    without the change, others may stand in for the old owners. Another data center that is cut off
-    does not count: nothing moves there.
+    A shorter timeout applies if fewer than W members of a new replica set respond. Pending replicas
+    have no fallback nodes, whereas canceling the change lets fallbacks cover for the old replicas.
+    An unreachable data center in which nothing moves is ignored.
     """
-    gone = [name for name in sorted(current.gainers) if reports[name].silent_s >= JOINER_GONE_S]
-    if gone:
-        return f"no response from {', '.join(gone)}"
-    silent = {name for name, one in reports.items() if one.silent_s >= BLOCKING_GONE_S}
+    timed_out = [
+        name for name in sorted(current.gainers) if reports[name].silent_s >= JOINER_GONE_S
+    ]
+    if timed_out:
+        return f"no response from {', '.join(timed_out)}"
+    silent = {name for name, report in reports.items() if report.silent_s >= BLOCKING_GONE_S}
     for _, new, changes in current.moves[1:] or current.moves:
-        if any(len(set(new.rows[one.partition]) - silent) < new.w for one in changes):
+        if any(len(set(new.rows[report.partition]) - silent) < new.w for report in changes):
             names = ", ".join(sorted(silent))
             return (
                 f"writes cannot reach their quorum without {names} (no response for "
@@ -130,27 +135,29 @@ def _why_given_up(current: ClusterMap, reports: Mapping[str, MemberReport]) -> s
 
 
 def _holding_the_switch(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Iterator[str]:
-    """Why reads must not go to the new rows yet."""
-    whole = {
-        name for name, one in reports.items() if _follows(current, name, one) and one.status.whole
+    """Yield the reasons why reads cannot switch to the new replica sets yet."""
+    caught_up = {
+        name
+        for name, member_report in reports.items()
+        if _follows(current, name, member_report) and member_report.status.whole
     }
     for name in sorted(current.gainers):
-        if name not in whole:
+        if name not in caught_up:
             yield f"{name} has not finished streaming its new ranges"
     for old, new, changes in current.moves:
         for change in changes:
             row = new.rows[change.partition]
-            if is_thinner(old, new, change) and len(whole.intersection(row)) < new.w:
+            if is_thinner(old, new, change) and len(caught_up.intersection(row)) < new.w:
                 yield f"too few of {', '.join(row)} have caught up with the outgoing replicas"
 
 
 def _holding_the_finish(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Iterator[str]:
-    """Why the old rows must not be given up yet."""
-    passed = {name for name, one in reports.items() if _follows(current, name, one)}
+    """Yield the reasons why the old replica sets cannot be retired yet."""
+    switched = {name for name, report in reports.items() if _follows(current, name, report)}
     lost = current.lost
-    yield from _behind_the_fence(current, reports, passed | lost)
+    yield from _behind_the_fence(current, reports, switched | lost)
     for name, member in current.by_name.items():
-        is_drained = name in lost or (name in passed and reports[name].status.drained)
+        is_drained = name in lost or (name in switched and reports[name].status.drained)
         if member.standing == Standing.LEAVING and not is_drained:
             yield f"{name} still has data to hand off"
 
@@ -158,24 +165,27 @@ def _holding_the_finish(current: ClusterMap, reports: Mapping[str, MemberReport]
 def _behind_the_fence(
     current: ClusterMap, reports: Mapping[str, MemberReport], passed: Collection[str]
 ) -> Iterator[str]:
-    """Old owners that may still answer reads for the old rows, and have to be waited for."""
-    answering: set[str] = set()
-    slow: set[str] = set()
+    """Yield a reason for each old replica that may still serve reads and must be waited for."""
+    required: set[str] = set()
+    stragglers: set[str] = set()
     for old, _, changes in current.moves:
         for change in changes:
             behind = [name for name in old.rows[change.partition] if name not in passed]
             if len(behind) >= old.r:
-                answering.update(behind)
-            slow.update(name for name in behind if reports[name].silent_s < STRAGGLER_GONE_S)
-    for name in sorted(answering | slow):
-        if name in answering:
+                required.update(behind)
+            stragglers.update(name for name in behind if reports[name].silent_s < STRAGGLER_GONE_S)
+    for name in sorted(required | stragglers):
+        if name in required:
             yield f"{name} still serves reads using the previous topology"
         else:
             yield f"{name} has not switched to the new topology yet"
 
 
 def _follows(current: ClusterMap, name: str, report: MemberReport) -> bool:
-    """Whether this is the listed disk, and acts by the current map. Once true it stays so."""
+    """Return whether the member runs on its listed disk and uses the `current` topology.
+
+    Once true, this stays true for the rest of the epoch.
+    """
     status = report.status
-    acts_by_it = status.hash == current.hash and not status.in_doubt
-    return acts_by_it and current.lists(name, status.uuid)
+    is_current = status.hash == current.hash and not status.in_doubt
+    return is_current and current.lists(name, status.uuid)

@@ -1,19 +1,17 @@
-"""Deciding on the next map: proposals, and one disk's votes on them.
+"""Single-decree Paxos, with one instance for each topology epoch.
 
-For every epoch there is one instance of Paxos, with two roles.
+A **proposal** is one attempt to get a topology decided. It counts promises and acceptances but
+sends no messages itself. First, a quorum must promise. Some of those voters may already have
+accepted a document, and the one with the highest ballot may have been decided, so the proposal
+adopts that document instead of its own. The topology is decided once a quorum accepts.
 
-**The proposal** is one attempt to have a map decided. It counts promises and acceptances, and sends
-nothing itself. First a quorum has to promise. Some of these voters may have accepted a document
-before. The one with the highest ballot may be decided already, so the attempt proposes that instead
-of its own. Then a quorum has to accept, and the map is decided.
+The **acceptor** holds one disk's vote. For the epoch after the newest known topology, it stores the
+highest ballot that it promised and the last document that it accepted. Both are written in the turn
+that promises or accepts, so they are durable before the response is sent. Otherwise a crash could
+revoke a promise, and two topologies could be decided for the same epoch.
 
-**The acceptor** is one disk's vote. For the epoch after the newest map it knows, it keeps the
-highest ballot it has promised and the document it accepted last. Both are stored in the turn that
-promises or accepts, so they are durable before anybody is told. Otherwise a crash could take back a
-promise, and two maps of one epoch could be decided.
-
-Invariants: the promised ballot never falls; the accepted one is never above it; what is accepted is
-a legal successor of the newest map.
+Invariants: the promised ballot never decreases, the accepted ballot never exceeds it, and the
+accepted document is a legal successor of the newest topology.
 
 Source: L. Lamport, "Paxos Made Simple", ACM SIGACT News 32 (4), 2001.
 """
@@ -30,11 +28,11 @@ from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
 
 METADATA_NAME: Final = "map_vote"
 NO_BALLOT: Final[Ballot] = (0, 0, "")
-"""Below every ballot."""
+"""A sentinel that sorts below every real ballot."""
 
 
 class Vote(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What is remembered of one instance."""
+    """An acceptor's durable state for one Paxos instance."""
 
     epoch: int
     promised: Ballot = NO_BALLOT
@@ -43,34 +41,34 @@ class Vote(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Acceptor:
-    """The votes of one disk."""
+    """The Paxos acceptor of one disk."""
 
     def __init__(self, storage: StorageEngine, epoch: int) -> None:
-        """`epoch`: that of the next map to be decided."""
+        """Load the stored vote for `epoch`, the epoch of the next topology to decide."""
         self._storage = storage
         stored = storage.metadata(METADATA_NAME)
         vote = msgspec.msgpack.decode(stored, type=Vote) if stored else Vote(epoch)
         self.vote = vote if vote.epoch == epoch else Vote(epoch)
 
     def promise(self, ballot: Ballot) -> bool:
-        """Whether it now promises to accept nothing below `ballot`."""
+        """Promise to accept no ballot below `ballot`. Return False if a higher one was promised."""
         if ballot < self.vote.promised:
             return False
         self._remember(msgspec.structs.replace(self.vote, promised=ballot))
         return True
 
     def accept(self, ballot: Ballot, document: bytes) -> bool:
-        """Whether it accepts a document, whose legality the caller has checked."""
+        """Accept an already validated document. Return False if the ballot is too low."""
         if ballot < self.vote.promised:
             return False
         self._remember(Vote(self.vote.epoch, ballot, ballot, document))
         return True
 
     def advance(self, epoch: int) -> None:
-        """Vote on the map of `epoch` from now on, and forget the instance before.
+        """Move to the Paxos instance for `epoch`, discarding the previous instance.
 
-        The epoch is lower than that only on a disk that never voted: it was told of a map that the
-        first peer who answered does not know yet.
+        The epoch can decrease only on a disk that has never voted. That happens if the disk was
+        given a topology that the first peer to respond does not know yet.
         """
         if epoch != self.vote.epoch:
             self._remember(Vote(epoch))
@@ -82,35 +80,37 @@ class Acceptor:
             self._storage.sync()
 
     def check_invariants(self) -> None:
-        """Assert what must hold between turns."""
+        """Assert the invariants that hold between turns."""
         assert (self.vote.accepted or NO_BALLOT) <= self.vote.promised
         assert (self.vote.accepted is None) == (not self.vote.document)
 
 
 class Proposal:
-    """One ballot for the successor of `current`."""
+    """The proposer's state for one ballot on the successor of `current`."""
 
     def __init__(self, current: ClusterMap, wanted: ClusterMap, ballot: Ballot) -> None:
         self.current = current
         self.ballot = ballot
         self.wanted = wanted.document
-        """What the proposer would like to see decided."""
+        """The document that the proposer wants to get decided."""
         self.document = b""
-        """What it asks to accept; empty until a quorum has promised."""
+        """The document to send in the accept phase. Empty until a quorum has promised."""
         self._promises: dict[str, tuple[Ballot, bytes]] = {}
         self._accepted: set[str] = set()
 
     def add_promise(self, uuid: str, accepted: Ballot | None, document: bytes) -> bool:
-        """Whether this promise makes the quorum: `document` is to be accepted now."""
+        """Record a promise. Return True if it completes the quorum, which sets `document`."""
         self._promises[uuid] = (accepted or NO_BALLOT, document)
         if self.document or not is_quorum(self.current, self._promises):
             return False
         voters = {voter.uuid for voter in self.current.voters}
-        _, earlier = max(one for uuid, one in self._promises.items() if uuid in voters)
-        self.document = earlier or self.wanted
+        _, highest_accepted = max(
+            promise for uuid, promise in self._promises.items() if uuid in voters
+        )
+        self.document = highest_accepted or self.wanted
         return True
 
     def add_accepted(self, uuid: str) -> bool:
-        """Whether `document` is decided."""
+        """Record an acceptance. Return True if `document` has been decided."""
         self._accepted.add(uuid)
         return is_quorum(self.current, self._accepted)

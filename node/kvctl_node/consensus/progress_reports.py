@@ -1,9 +1,9 @@
-"""The reports that members send of themselves to the node that drives a change.
+"""The status reports that members send to the driver of a membership change.
 
-A member is silent only if it was asked. So its silence is counted from its last report, or from the
-first question since then, whichever is later.
+A member counts as unresponsive only while it is being polled. Its silence is measured from its last
+report or from the start of the current run of polls, whichever is later.
 
-`Progress` is the other side: what this node has done for the change, as it reports it.
+`ChangeProgress` is the reporting side: it describes this node's own progress on the change.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from kvctl_node.topology.cluster_map import ClusterMap
 
 
 class Progress(Protocol):
-    """What this node has done for the map in force."""
+    """This node's progress on the work that the active topology requires."""
 
     @property
     def is_whole(self) -> bool:
-        """Whether it lacks nothing of what it owns, or is to own."""
+        """Whether the node has all data for its current and pending ranges."""
 
     @property
     def is_drained(self) -> bool:
-        """Whether it keeps nothing that belongs elsewhere."""
+        """Whether the node holds no hints or records that belong on other nodes."""
 
 
 QUESTION_PAUSE_S: Final = 1.0
-"""Members are asked this often, while there is something to ask for."""
+"""The interval between status queries while their responses are needed."""
 ROW_ENDS_S: Final = 5 * QUESTION_PAUSE_S
 
 
@@ -38,17 +38,17 @@ NOTHING_SAID: Final = MapStatus("", 0, b"", True, False, False, False)
 
 
 class MemberReports:
-    """The last status of every member, and when it came. Times are monotonic seconds."""
+    """The latest status of each member, with its arrival time in monotonic seconds."""
 
     def __init__(self) -> None:
         self._heard: dict[str, tuple[MapStatus, float]] = {}
         self._answers: dict[str, MapStatus] = {}
-        """The last status of each member that was an answer: another may come soon after it."""
+        """Each member's latest query response, kept so that a later status cannot overwrite it."""
         self._asked_s = -ROW_ENDS_S
         self._asking_since_s = 0.0
 
     def is_time_to_ask(self, now_s: float) -> bool:
-        """Whether to ask everybody again; the caller then does."""
+        """Return True if a poll is due, and record that the caller is sending it."""
         if now_s < self._asked_s + QUESTION_PAUSE_S:
             return False
         if now_s >= self._asked_s + ROW_ENDS_S:
@@ -57,35 +57,37 @@ class MemberReports:
         return True
 
     def hear(self, sender: str, status: MapStatus, now_s: float) -> None:
-        """Keep what a member said."""
+        """Record a status received from a member."""
         self._heard[sender] = (status, now_s)
         if status.answers:
             self._answers[sender] = status
 
     def forget(self, lost: Iterable[str]) -> None:
-        """These were given up: a new disk that one of them had told of is not to be admitted."""
+        """Drop the reports of lost members, so that a new disk they reported is not admitted."""
         for name in lost:
             self._heard.pop(name, None)
 
     def answers_to(self, question: int) -> dict[str, MapStatus]:
-        """Who answered the question of this number, and what. Former ones tell nothing."""
-        return {name: one for name, one in self._answers.items() if one.answers == question}
+        """Return the responses to the given query by member name, ignoring earlier queries."""
+        return {
+            name: status for name, status in self._answers.items() if status.answers == question
+        }
 
     def knows_new_disk(self, current: ClusterMap) -> bool:
-        """Whether a member acts on a disk that the map does not list."""
-        return any(has_new_disk(current, name, one) for name, (one, _) in self._heard.items())
+        """Return whether some member is running on a disk that the topology does not list."""
+        return any(has_new_disk(current, name, status) for name, (status, _) in self._heard.items())
 
     def who_know(self, cluster_map: ClusterMap) -> set[str]:
-        """The disks that have this map, or a later one."""
+        """Return the UUIDs of the disks that have this topology or a later one."""
         return {
             status.uuid for status, _ in self._heard.values() if status.epoch >= cluster_map.epoch
         }
 
     def of_members(self, current: ClusterMap, now_s: float) -> dict[str, MemberReport]:
-        """A report for every member of the map; whose disk is lost is silent for ever."""
+        """Return a report for every member. A lost member counts as unresponsive forever."""
         reports = {}
         for member in current.members:
-            status, heard_s = self._heard.get(member.name, (NOTHING_SAID, 0.0))
-            silent_s = math.inf if member.lost else now_s - max(heard_s, self._asking_since_s)
+            status, received_s = self._heard.get(member.name, (NOTHING_SAID, 0.0))
+            silent_s = math.inf if member.lost else now_s - max(received_s, self._asking_since_s)
             reports[member.name] = MemberReport(status, silent_s)
         return reports
