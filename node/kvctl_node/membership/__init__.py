@@ -1,29 +1,31 @@
-"""Who is in the cluster, and who can be reached from here.
+"""Cluster membership: gossip, health checks and failure detection.
 
-    identity           who this node is, across restarts, wipes and restored backups
-    agreement          who belongs to the cluster: the members decide on each new map
-    membership         the rounds, and the handlers of the five messages; everything meets here
-      peer_liveness    first-hand: which links have answered a probe
-      gossip           everybody's records, spread by comparing digests in pairs
-        member         one record: generation, heartbeat, versioned state, whom it misses
-        digest         how much one knows of whom, 20 bytes a member
-      gossip_targets   whom to gossip with, whom to probe
-      failure_detector up, suspect or down: from heartbeats, and from what others observe
-        phi_accrual    how surprising a silence is; shown, not decided by
-      cluster_clock    what the members agree the time is
+    identity           this node's identity across restarts, wipes and restored backups
+    service            gossip rounds and the five message handlers; ties the modules together
+      peer_liveness    direct health checks: which peers have responded to a probe
+      gossip           all members' records, spread by pairwise digest exchange
+        member         one record: generation, heartbeat, versioned state and suspicions
+        digest         a summary of the known records, at 20 bytes per member
+      gossip_targets   selection of the peers to gossip with and to probe
+      failure_detector up, suspect or down, based on heartbeats and other nodes' observations
+        phi_accrual    the phi suspicion level, for display only
+      cluster_clock    the wall-clock time that the members agree on
 
-In a round, once per `gossip_interval_ms`, a node raises its heartbeat, probes some peers and
-compares digests with one. A probe is answered with a new heartbeat. In clusters of up to ten
-members everybody is probed each round, and gossip is the path around a cut link. In larger ones
-four are, and most news comes by gossip: an idle node takes no more turns among fifty members than
-among ten.
+`kvctl_node.consensus` decides which nodes are members.
 
-A killed process closes its connections and is not routed to from that moment; it is down in every
-row `suspect_after_ms` later (4 s, plus at most a quarter of a round). `kvctl help performance`
-has the cost of gossip in larger clusters.
+Once per `gossip_interval_ms`, a node increments its heartbeat, probes some peers, and exchanges
+digests with one peer. The response to a probe carries a new heartbeat. With up to ten members,
+every peer is probed in each round, and gossip provides a path around a broken link. Larger clusters
+probe four peers per round and rely on gossip for most updates, so an idle node runs no more turns
+with fifty members than with ten.
 
-Its bytes include the largest trace clock on every frame (`kvctl_node.protocol.event_clock`), 60
-among ten members and at most 130 among many: an eighth of the figure at 256, nearly half at ten.
+A killed process closes its connections, and routing skips it immediately. Every node marks it down
+`suspect_after_ms` later (4 s, plus at most a quarter of a round).
 
-A cluster has at most 256 members, so a digest can list all of them.
+`kvctl help performance` lists the cost of gossip in larger clusters. Those byte counts include the
+largest trace clock on every frame (`kvctl_node.protocol.event_clock`), which is 60 bytes with ten
+members and at most 130 with more. That is nearly half of the total at ten members and an eighth at
+256.
+
+A cluster has at most 256 members, so one digest can list all of them.
 """

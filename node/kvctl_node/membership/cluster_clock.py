@@ -1,23 +1,22 @@
-"""The cluster's clock: the wall clock that most members agree on.
+"""The cluster clock: the wall-clock time that most members agree on.
 
-Deadlines and stamps travel as wall-clock instants, so nodes have to agree about them to within
-`timing.clock_skew_ms`. A node whose own clock is a day off would have its every message dropped as
-late, or obey requests that were given up long ago. So each node measures how far the clocks of its
-peers are from its own, and follows the majority:
+Deadlines and timestamps are sent as wall-clock times, so nodes must agree to within
+`timing.clock_skew_ms`. If a node's clock were off by a day, its messages would all be dropped as
+late, or it would execute requests that expired long ago. Each node therefore measures the clock
+offsets of its peers and follows the majority:
 
-    offset of a peer   = its clock in the answer to a ping - the middle of sending and receiving,
-                         right to half the round trip (Cristian 1989; NTP does the same)
-    cluster clock      = own clock + the median of all offsets, the own one (0) included;
-                         of two that differ, the one ahead
+    peer offset     = time in the peer's ping response - midpoint of send and receive,
+                      accurate to half the round trip (Cristian 1989; NTP does the same)
+    cluster clock   = local clock + median of all offsets, including the local one (0);
+                      of two middle values, the larger
 
-Everybody measures the others' own clocks, never the corrected ones, so corrections do not feed on
-each other. Offsets that are within half of the skew bound are left alone: clocks that are kept in
-order are not touched. A peer counts as reachable only once it has answered a ping, so that its
-clock is known before it is chosen for anything.
+Nodes measure each other's raw clocks, never the corrected ones, so corrections cause no feedback.
+Offsets within half the skew bound are ignored, so synchronized clocks are not adjusted. A peer
+becomes reachable only after responding to a ping, so its offset is known before it is used.
 
-A step of the own clock is compensated until the next answers tell what the others' did. If all
-clocks step together, all members follow, but not at the same moment. In between, the messages of
-some seem to be late by the whole step; they are not (`is_over`).
+A step in the local clock is compensated until the next responses show what the other clocks did. If
+all clocks step together, all members follow, but not simultaneously. In the meantime some messages
+appear late by the size of the step, and `is_expired` does not treat them as late.
 """
 
 from __future__ import annotations
@@ -27,30 +26,30 @@ import math
 from kvctl_node.ports import Instant
 
 STEP_S = 10.0
-"""So long after a step of the own clock other members may go by another time."""
+"""How long after a local clock step the other members may still be using a different time."""
 
 
 class ClusterClock:
-    """Translates readings of the own clock into the cluster's."""
+    """A translator from local clock readings to cluster time."""
 
     def __init__(self, *, skew_ms: int) -> None:
-        """`skew_ms`: how far apart clocks may be without harm."""
+        """Create a clock that tolerates a difference of `skew_ms` between nodes."""
         self._skew_ms = skew_ms
         self._tolerance_ms = max(1, skew_ms // 2)
         self._offsets_ms: dict[str, int] = {}
         self._sent: dict[str, tuple[int, float]] = {}
-        """Peer → (sequence, monotonic seconds) of the last ping."""
+        """The sequence number and monotonic send time of the last ping to each peer."""
         self._difference_ms = math.nan
-        """Own wall clock minus monotonic clock, at the last reading."""
+        """The local wall clock minus the monotonic clock, as of the last reading."""
         self._step_ms, self._step_s = 0, -math.inf
-        """How far the own clock stepped last, either way, and when."""
+        """The absolute size and the monotonic time of the last local clock step."""
         self.correction_ms = 0
-        """What is added to the own clock."""
+        """The offset added to the local clock."""
         self.wall_ms = 0
-        """The last reading of the own clock, uncorrected, as peers are told."""
+        """The last uncorrected reading of the local clock, which is the value sent to peers."""
 
     def read(self, now: Instant) -> Instant:
-        """A reading of the own clock, as the cluster's. HOT PATH."""
+        """Convert a local clock reading to cluster time. HOT PATH."""
         difference_ms = now.wall_ms - now.monotonic_s * 1000
         stepped_ms = self._difference_ms - difference_ms
         if abs(stepped_ms) > self._tolerance_ms:
@@ -62,8 +61,10 @@ class ClusterClock:
         return now
 
     def is_over(self, deadline_ms: int, now: Instant) -> bool:
-        """Whether a deadline that another node set is over by that node's time, too: its clock may
-        be behind, or only one of the two may have followed a step. HOT PATH."""
+        """Return whether a deadline set by another node has certainly passed. HOT PATH.
+
+        This allows for clock skew, and for a step that only one of the two nodes has followed.
+        """
         late_ms = now.wall_ms - deadline_ms
         if late_ms <= self._skew_ms:
             return False
@@ -72,24 +73,24 @@ class ClusterClock:
         return not (is_across_step and now.monotonic_s - self._step_s < STEP_S)
 
     def on_ping(self, peer: str, sequence: int, now: Instant) -> None:
-        """A ping is being sent."""
+        """Record the send time of a ping."""
         self._sent[peer] = (sequence, now.monotonic_s)
 
     def on_answer(self, peer: str, sequence: int, their_wall_ms: int, now: Instant) -> bool:
-        """A ping was answered; True if the correction changed by it."""
+        """Update a peer's offset from its ping response. Return True if the correction changed."""
         sent = self._sent.get(peer)
         if sent is None or sent[0] != sequence:
             return False
         half_trip_ms = (now.monotonic_s - sent[1]) * 500
         if half_trip_ms > self._tolerance_ms and peer in self._offsets_ms:
-            return False  # the one known is better than that
+            return False  # the existing measurement is more accurate
         self._offsets_ms[peer] = round(their_wall_ms - (self.wall_ms - half_trip_ms))
         return self._follow()
 
     def keep_only(self, peers: tuple[str, ...]) -> None:
-        """Forget members that left."""
-        for gone in self._offsets_ms.keys() - set(peers):
-            del self._offsets_ms[gone]
+        """Discard the offsets of members that have left."""
+        for departed in self._offsets_ms.keys() - set(peers):
+            del self._offsets_ms[departed]
 
     def _follow(self) -> bool:
         offsets_ms = sorted([0, *self._offsets_ms.values()])

@@ -1,6 +1,6 @@
-"""Digests: how much a node knows of each member, packed into bytes.
+"""The wire format of gossip digests, which summarize what a node knows about each member.
 
-Each member takes 20 bytes, whatever the length of its name:
+Each member takes 20 bytes, regardless of the length of its name:
 
     +-----------+------------+-----------+---------+
     | member id | generation | heartbeat | version |   big-endian
@@ -21,7 +21,7 @@ _ENTRY = struct.Struct(">QIII")
 
 
 class DigestEntry(NamedTuple):
-    """How much somebody knows of a member; generation 0 means nothing."""
+    """The newest counters that a node knows for one member. Generation 0 means unknown."""
 
     member: int
     generation: int
@@ -30,13 +30,13 @@ class DigestEntry(NamedTuple):
 
 
 def encode_digest(members: Iterable[Member]) -> bytes:
-    """One entry for each member, in the given order."""
+    """Encode one entry per member, in the given order."""
     pack = _ENTRY.pack
-    return b"".join([pack(one.id, one.generation, one.heartbeat, one.version) for one in members])
+    return b"".join([pack(m.id, m.generation, m.heartbeat, m.version) for m in members])
 
 
 def decode_digest(data: bytes) -> list[DigestEntry]:
-    """Raises `ProtocolError` if the length is not that of whole entries."""
+    """Decode a digest. Raise `ProtocolError` if the last entry is truncated."""
     if len(data) % _ENTRY.size:
         raise ProtocolError("gossip digest is truncated")
     return [DigestEntry._make(entry) for entry in _ENTRY.iter_unpack(data)]

@@ -1,24 +1,24 @@
-"""Gossip: how members' records spread, by comparing digests in pairs (anti-entropy).
+"""The gossip protocol, which spreads member records through pairwise digest exchange.
 
     A                                   B
-    │ GossipDigest (what I know)        │
+    │ GossipDigest (what A knows)       │
     ├──────────────────────────────────▶│
-    │      GossipReply (what you lack,  │
+    │      GossipReply (what A lacks,   │
     │◀──────────────────────────────────┤
-    │                   what I lack)    │
-    │ GossipDeltas (what you wanted)    │
+    │                   what B wants)   │
+    │ GossipDeltas (what B wanted)      │
     ├──────────────────────────────────▶│
 
-After the three messages both know the newer of each record, so a change reaches all of M members in
-O(log M) rounds (Demers et al., "Epidemic Algorithms for Replicated Database Maintenance", PODC
-1987; the three-message form is Apache Cassandra's). Everything is idempotent and may be lost,
-repeated or reordered.
+After the three messages, both nodes have the newer version of each record, so a change reaches all
+M members in O(log M) rounds (Demers et al., "Epidemic Algorithms for Replicated Database
+Maintenance", PODC 1987; the three-message form is Apache Cassandra's). All messages are idempotent
+and may be lost, duplicated or reordered.
 
-Bounds: a digest has 20 bytes for each member, so 5 KiB in the largest cluster. A message has news
-of as many members as a cluster may have; what did not fit comes in a later round.
+Limits: a digest takes 20 bytes per member, or 5 KiB in the largest cluster. A message carries at
+most `NODES_MAX` deltas, and the rest follow in a later round.
 
-`Gossip` is pure; time is handed in only to keep the age of heartbeats. Who is alive is none of its
-business: the failure detector concludes that from the records.
+`Gossip` is pure and takes the time only to track the age of heartbeats. It does not determine
+liveness. The failure detector derives that from the records.
 """
 
 from __future__ import annotations
@@ -33,75 +33,91 @@ from kvctl_node.membership.member import Member, check_delta, member_id
 from kvctl_node.protocol.peer_messages import GossipDeltas, GossipReply, MemberDelta
 
 MEMBERS_MAX: Final = 4 * NODES_MAX
-"""Maximum records kept, so that a confused peer cannot fill this node's memory."""
+"""The most records to keep, so that a faulty peer cannot exhaust this node's memory."""
 
 
 class Gossip:
-    """The records one node has: its own, which it alone writes, and copies of all others."""
+    """One node's gossip state: its own record, which only it writes, and copies of all others."""
 
     def __init__(self, own: Member) -> None:
         self.own = own
         self.removed: frozenset[str] = frozenset()
-        """Disks that the map refuses for good. Gossip keeps what it hears, so one of them would
-        come back from the first peer that had not heard of its removal. [scylladb/scylladb#14991]
+        """The UUIDs of permanently removed disks, whose records are ignored.
+
+        Without this set, any peer that missed a removal would reintroduce the member
+        (scylladb/scylladb#14991).
         """
         self.members: dict[int, Member] = {own.id: own}
 
     def record_of(self, name: str) -> Member:
-        """What is known of a member; an empty record if nothing is."""
+        """Return the record of a member, or an empty record if the member is unknown."""
         identifier = member_id(name)
         return self.members.get(identifier) or Member(identifier)
 
-    # ------------------------------------------------------------ a round
+    # ------------------------------------------------------------ digest exchange
 
     def digest(self) -> bytes:
-        """The entries for a digest, one for each member."""
+        """Return the encoded digest, with one entry per member."""
         return encode_digest(self.members.values())
 
     def on_digest(
         self, entries: Sequence[DigestEntry], now_s: float, rng: random.Random
     ) -> GossipReply:
-        """What the sender of the digest lacks, and what this node lacks."""
+        """Build the reply to a digest: the deltas that the sender lacks and those wanted here."""
         listed = {entry.member for entry in entries}
-        unlisted = [DigestEntry(one, 0, 0, 0) for one in self.members if one not in listed]
-        mine = [self.members.get(entry.member) or Member(entry.member) for entry in entries]
-        pairs = zip(entries, mine, strict=True)
-        wanted = [one for entry, one in pairs if one is not self.own and knows_more(entry, one)]
-        ahead = self._ahead_of([*entries, *unlisted], now_s, rng)
-        return GossipReply(ahead, encode_digest(wanted[:MEMBERS_MAX]))
+        unlisted = [
+            DigestEntry(identifier, 0, 0, 0)
+            for identifier in self.members
+            if identifier not in listed
+        ]
+        local_records = [
+            self.members.get(entry.member) or Member(entry.member) for entry in entries
+        ]
+        pairs = zip(entries, local_records, strict=True)
+        wanted = [
+            identifier
+            for entry, identifier in pairs
+            if identifier is not self.own and knows_more(entry, identifier)
+        ]
+        deltas = self._ahead_of([*entries, *unlisted], now_s, rng)
+        return GossipReply(deltas, encode_digest(wanted[:MEMBERS_MAX]))
 
     def on_wanted(self, data: bytes, now_s: float, rng: random.Random) -> GossipDeltas | None:
-        """What the other asked for, None if nothing is newer here. Raises `ProtocolError`."""
-        ahead = self._ahead_of(decode_digest(data), now_s, rng)
-        return GossipDeltas(ahead) if ahead else None
+        """Return the deltas that a peer requested, or None if nothing here is newer.
+
+        Raise `ProtocolError` if `data` is malformed.
+        """
+        deltas = self._ahead_of(decode_digest(data), now_s, rng)
+        return GossipDeltas(deltas) if deltas else None
 
     def _ahead_of(
         self, entries: Iterable[DigestEntry], now_s: float, rng: random.Random
     ) -> tuple[MemberDelta, ...]:
-        """What somebody lacks who knows this much; some of it, if it is too much for a message."""
-        ahead = []
+        """Return the deltas newer than `entries`, or a random sample if too many for a message."""
+        deltas = []
         for entry in entries:
-            mine = self.members.get(entry.member)
-            if mine is not None and knows_more(mine, entry):
-                ahead.append(mine.delta_since(entry.generation, entry.version, now_s))
-        return tuple(ahead if len(ahead) <= NODES_MAX else rng.sample(ahead, NODES_MAX))
+            member = self.members.get(entry.member)
+            if member is not None and knows_more(member, entry):
+                deltas.append(member.delta_since(entry.generation, entry.version, now_s))
+        return tuple(deltas if len(deltas) <= NODES_MAX else rng.sample(deltas, NODES_MAX))
 
     def on_deltas(self, deltas: Iterable[MemberDelta], now_s: float) -> list[Member]:
-        """Take over what is newer; the records that moved forward. Raises `ProtocolError`.
+        """Apply newer deltas and return the records that changed.
 
-        Nobody but this node knows its own record better: what is said of it is left alone.
+        Deltas about this node are ignored, because it is the only writer of its own record. Raise
+        `ProtocolError` if a delta is malformed.
         """
-        forward = []
+        updated = []
         for delta in deltas:
             check_delta(delta)
-            is_ghost = Member(delta.member, values=delta.values).storage_uuid in self.removed
+            is_removed = Member(delta.member, values=delta.values).storage_uuid in self.removed
             is_new = delta.member not in self.members
-            if is_ghost or (is_new and (delta.since or len(self.members) >= MEMBERS_MAX)):
+            if is_removed or (is_new and (delta.since or len(self.members) >= MEMBERS_MAX)):
                 continue
             member = self.members.setdefault(delta.member, Member(delta.member))
             if member is not self.own and member.apply(delta, now_s):
-                forward.append(member)
-        return forward
+                updated.append(member)
+        return updated
 
     def forget(self, member: int) -> None:
         """Drop the record of a removed member."""
@@ -109,7 +125,7 @@ class Gossip:
         self.members.pop(member, None)
 
     def check_invariants(self) -> None:
-        """Assert that records are sound and no removed disk is among the copies."""
+        """Assert that all records are valid and that no peer's record is from a removed disk."""
         for identifier, member in self.members.items():
             assert member.id == identifier
             member.check_invariants()
@@ -117,7 +133,7 @@ class Gossip:
 
 
 def knows_more(one: Member | DigestEntry, other: Member | DigestEntry) -> bool:
-    """Whether one has a newer heartbeat or state of a member than the other."""
+    """Return whether `candidate` has a newer generation, heartbeat or version than `other`."""
     if one.generation != other.generation:
         return one.generation > other.generation
     return one.version > other.version or one.heartbeat > other.heartbeat

@@ -1,11 +1,12 @@
-"""Whom to gossip with in a round, and whom to probe.
+"""Selection of the peers to gossip with and to probe in each round.
 
-Gossip goes to one random live peer, or to a seed if no peer is live. Sometimes it also goes to an
-unreachable peer, more often if there are many (the rule of Cassandra's gossiper). This never stops;
-otherwise the two sides of a partition would not find each other again.
+A node gossips with one random live peer, or with a seed if no peer is live. It sometimes also
+gossips with an unreachable peer, with a probability that grows with their number (as Cassandra's
+gossiper does). These attempts never stop, so that the two sides of a network partition find each
+other again.
 
-Probes go round-robin through a shuffled order, as in SWIM: every peer is asked within a bounded
-number of rounds, not merely with some probability. [Das, Gupta, Motivala, "SWIM", DSN 2002, §4.3]
+Probes go round-robin through a shuffled list, as in SWIM, which guarantees that every peer is
+probed within a bounded number of rounds (Das, Gupta, Motivala, "SWIM", DSN 2002, §4.3).
 """
 
 from __future__ import annotations
@@ -14,18 +15,20 @@ import random
 from collections.abc import Sequence
 
 ALL_PROBED_MAX = 9
-"""In clusters of up to ten members everybody asks everybody, every round."""
+"""With at most this many peers, every peer is probed in every round."""
 PROBES_PER_ROUND = 4
-"""In larger ones, where news comes by gossip. A probe takes a turn of each node, and turns are what
-an idle node is busy with."""
+"""The probes per round in larger clusters, where gossip carries most updates.
+
+Each probe costs both nodes a turn, and turns are the main cost of an idle node.
+"""
 SEEDS = 3
-"""The first members of the configuration are the seeds."""
+"""The number of seed nodes. The seeds are the first members in the configuration."""
 
 
 def gossip_targets(
     live: Sequence[str], unreachable: Sequence[str], seeds: Sequence[str], rng: random.Random
 ) -> list[str]:
-    """Distinct names; none only if there is nobody else."""
+    """Choose distinct peers to gossip with. The result is empty only if there are no peers."""
     targets = [rng.choice(live)] if live else []
     if unreachable and rng.random() < len(unreachable) / (len(live) + 1):
         targets.append(rng.choice(unreachable))
@@ -35,7 +38,7 @@ def gossip_targets(
 
 
 class ProbeOrder:
-    """A shuffled circle of peers."""
+    """A shuffled round-robin order of the peers to probe."""
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
@@ -43,13 +46,13 @@ class ProbeOrder:
         self._next = 0
 
     def set_peers(self, peers: Sequence[str]) -> None:
-        """Go round these from now on."""
+        """Restart the rotation with these peers, in a new random order."""
         self._peers = list(peers)
         self._rng.shuffle(self._peers)
         self._next = 0
 
     def take(self) -> list[str]:
-        """Whom to probe in this round: the next ones of the circle; a new order after each."""
+        """Return the peers to probe in this round, and reshuffle after each full pass."""
         count = ALL_PROBED_MAX if len(self._peers) <= ALL_PROBED_MAX else PROBES_PER_ROUND
         taken = self._peers[self._next : self._next + count]
         self._next += count

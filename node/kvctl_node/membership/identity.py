@@ -1,35 +1,38 @@
-"""Who a node is, across restarts, wipes and restored backups.
+"""A node's identity across restarts, disk wipes and restored backups.
 
-* `storage_uuid` names the incarnation of the disk: a node whose disk was wiped, or put back to an
-  older state, keeps its name, and its disk gets another uuid. Votes on the cluster map go by it.
-* `generation` rises by one at every start.
-* `actor_epoch` is part of the actor under which the node counts its writes (`n1#3`). It must be
-  raised before dots could repeat: when storage is new; when the disk is older than what was
-  acknowledged (a restored backup); when the machine went down without a clean stop, so that the
-  last commits may be gone; and whenever a copy is dropped. A repeated dot names two values, and one
-  of them vanishes (riak_kv issues 679 and 1094 tell of it).
-* `least_actor_epoch` matters when the disk itself went back in time: its copies then name actors
-  of their own whose later dots they do not know. Actors of earlier epochs mint nothing any more.
+* `storage_uuid` identifies one incarnation of the disk. After a wipe or a restore, the node keeps
+  its name and the disk gets a new UUID. Topology votes are cast by UUID.
+* `generation` increases by one at every start.
+* `actor_epoch` is part of the actor ID under which the node counts its writes (`n1#3`). It must be
+  raised before a dot could be reused: when storage is new, when the disk is older than the
+  acknowledged writes (a restored backup), when the host crashed and may have lost the last commits,
+  and when a record is dropped. A reused dot identifies two values, and one of them is then lost
+  (see riak_kv issues 679 and 1094).
+* `least_actor_epoch` matters when the disk has gone back in time. Its records then name local
+  actors whose later dots are missing, so actors from earlier epochs must not mint again.
 
-**Whose disk it is.** The disk names its cluster and its node, and another's is refused. Only a
-cluster that was copied as a whole, and became one of its own, takes over the disks of the one it
-was copied from (`former_clusters`): they are no older than each other, so nothing has to be
-rebuilt.
+**Disk ownership.** A disk records its cluster and node, and a node rejects a disk that belongs to
+another. The exception is a cloned cluster, which adopts the disks of its source
+(`former_clusters`). Those disks were all copied together, so none needs a rebuild.
 
-**How an old disk is known for one.** It differs from what stopped here (`disk_doubt`, told by
-`kvctl_node.storage.disk.commit_marker`), or kvctl's registry remembers a higher generation, or a
-peer does, or the machine booted without a clean stop, under `os` durability. The first finds every
-backup that was copied back, even one of the present generation, and a commit log that lost its
-tail; only the others find a snapshot of the file system that was put back. The disk mark does so
-before the node says a word, and needs nobody's memory. So it does not matter that peers forget,
-when they restart, what they saw of others. Such a node takes a new actor epoch and rebuilds itself
-from its peers.
+**Detecting a stale disk.** A disk is stale in any of these cases:
 
-**Why a start after kill -9 begins no new epoch.** A new epoch would prevent repeated dots on a disk
-that was restored without any of these checks noticing. But the copies on that disk would still lack
-acknowledged writes, and still count in reads. So an old disk has to be *detected* anyway. And each
-kill would add one more actor to the clocks of all keys written later. Long clocks are truncated,
-which may make false siblings. kill -9 loses no commit, so the counters are still correct.
+1. It differs from the disk that was last used here (`disk_doubt`, reported by
+   `kvctl_node.storage.disk.commit_marker`).
+2. kvctl's registry or a peer remembers a higher generation.
+3. The host rebooted without a clean stop, under `os` durability.
+
+The first check detects every backup that was copied back, even from the current generation, and a
+commit log that lost its tail. It runs before the node sends any message and relies on no other
+process, so it does not matter that peers forget what they saw when they restart. Only the other
+checks detect a restored file system snapshot. A node with a stale disk starts a new actor epoch and
+rebuilds from its peers.
+
+**Why a restart after kill -9 keeps the epoch.** A new epoch would prevent reused dots on a restored
+disk that escaped all these checks. That disk would still lack acknowledged writes and still count
+toward reads, however, so a stale disk must be *detected* in any case. Each kill would also add an
+actor to the vector clock of every key written afterward, and pruning long clocks can create false
+siblings. kill -9 loses no commits, so the counters remain correct.
 """
 
 from __future__ import annotations
@@ -43,25 +46,25 @@ from kvctl_node.errors import DataDirectoryError
 from kvctl_node.ports import StorageEngine
 
 EPOCHS_UNSEEN = 1 << 20
-"""More epochs than a node begins between two looks at it by anybody else."""
+"""An upper bound on the actor epochs that a node can start without being observed."""
 REBUILDING = "rebuilding"
-"""Metadata: why the node has to rebuild what its disk should hold, empty once it has."""
+"""Metadata key: the reason why the node must rebuild its data, or empty once it has."""
 REBUILDING_PARTITIONS = "rebuilding_partitions"
-"""Metadata: the encoded list of the partitions concerned, empty for all."""
+"""Metadata key: the encoded list of partitions to rebuild, or empty for all."""
 UNSCREENED = "unscreened"
-"""Metadata: b"1" while the disk may hold what all others have deleted and forgotten since."""
+"""Metadata key: b"1" while the disk may hold keys whose tombstones other nodes have reaped."""
 CLUSTER_MAP = "cluster_map"
-"""Metadata: the document of the newest map that this disk knows."""
+"""Metadata key: the encoded newest topology known to this disk."""
 MAP_IN_DOUBT = "map_in_doubt"
-"""Metadata: b"1" while there may be a later map that this disk, or the one before, once knew."""
+"""Metadata key: b"1" while this disk or its predecessor may have known a newer topology."""
 OWNER = "owner"
-"""Metadata: `<cluster id> <node name>`, whose disk this is."""
+"""Metadata key: the owner of the disk, as `<cluster id> <node name>`."""
 IS_COPY = "its disk is an old copy"
 LOST_COMMITS = "its machine went down, and its last commits may be missing"
 
 
 class NodeIdentity(msgspec.Struct):
-    """The identity of a running node. `nonce` and `pid` tell this process from any other."""
+    """The identity of a running node. `nonce` and `pid` distinguish its process from any other."""
 
     name: str
     storage_uuid: str
@@ -71,43 +74,43 @@ class NodeIdentity(msgspec.Struct):
     pid: int
     least_actor_epoch: int = 0
     forgot_votes: bool = False
-    """The disk took a new uuid in this life."""
+    """Whether the disk has been given a new UUID in this generation."""
 
     @property
     def actor(self) -> str:
-        """The actor for copies that do not carry one of their own."""
+        """The current actor ID, used for records that have no local actor of their own."""
         return actor_name(self.name, self.actor_epoch)
 
     def actor_of(self, my_actor: str) -> str:
-        """The actor under which a copy mints: its own `my_actor`, where that can be trusted."""
+        """Return a record's `my_actor` if it can still mint safely, or else the current actor."""
         current = self.actor
         if not my_actor or my_actor == current:
             return current
         return my_actor if split_actor(my_actor)[1] >= self.least_actor_epoch else current
 
     def raise_actor_epoch(self, storage: StorageEngine, *, above: int = 0) -> None:
-        """Begin a new epoch, durable with this turn's commit, higher than any known one."""
+        """Start an actor epoch higher than any known one. It is durable with this turn's commit."""
         self.actor_epoch = max(self.actor_epoch, above) + 1
         storage.set_metadata("actor_epoch", str(self.actor_epoch).encode())
 
     def disown_actors(self, storage: StorageEngine, *, above: int) -> None:
-        """Begin a new epoch for all copies: the disk is older than what was acknowledged.
+        """Start a new actor epoch for all records, because the disk is stale.
 
-        Others may not have seen the latest epochs of its future either, so it leaves a wide gap.
+        The epoch jumps far ahead, because the disk may have lost epochs that no other node saw.
         """
         self.raise_actor_epoch(storage, above=max(above, self.actor_epoch) + EPOCHS_UNSEEN)
         self.least_actor_epoch = self.actor_epoch
         storage.set_metadata("least_actor_epoch", str(self.least_actor_epoch).encode())
 
     def forget_votes(self, storage: StorageEngine, fresh_uuid: str) -> None:
-        """Go on under another uuid: the disk is not the one that voted under this one."""
+        """Switch to a new UUID, because this is not the disk that voted under the current one."""
         self.storage_uuid, self.forgot_votes = fresh_uuid, True
         storage.set_metadata("storage_uuid", fresh_uuid.encode())
-        # With the uuid: the next life must not take this disk for the founder's.
+        # Commit this with the UUID, so that a restart cannot mistake the disk for a founder's.
         storage.set_metadata(MAP_IN_DOUBT, b"1")
 
     def raise_generation(self, storage: StorageEngine, *, above: int) -> None:
-        """Adopt a generation above one that somebody remembers of this name."""
+        """Move to a generation higher than both the current one and `above`."""
         self.generation = max(self.generation, above) + 1
         storage.set_metadata("generation", str(self.generation).encode())
 
@@ -129,15 +132,19 @@ def open_identity(
     members_changed: bool = False,
     former_clusters: Sequence[str] = (),
 ) -> NodeIdentity:
-    """Read the identity from storage, or begin one, and commit it before the node speaks.
+    """Load or create the node's identity, and commit it before the node sends any message.
 
-    `boot_id` changes when the machine boots; `known_*` is what kvctl's registry last saw (0 if it
-    never did); `disk_doubt`: why the disk may not be the one that stopped here, "" if it is;
-    `founding_uuid`: the uuid of the disk with which this member began, where the cluster map names
-    one; any later disk takes `fresh_uuid`. `members_changed`: whether they ever did; if so, a new
-    disk is no founder's. `former_clusters`: the clusters that this one was copied from.
-    Raises `DataDirectoryError` if the disk is another node's, `StorageError` if the identity cannot
-    be made durable.
+    * `boot_id` changes whenever the host boots.
+    * `known_generation` and `known_actor_epoch` are the last values in kvctl's registry, or 0.
+    * `disk_doubt` is the reason why the disk may not be the one last used here, or "".
+    * `founding_uuid` is this member's UUID in the initial topology, if it has one. Any later disk
+      gets `fresh_uuid`.
+    * `members_changed` says whether the membership has ever changed. If it has, an empty disk
+      cannot be a founding member's first disk.
+    * `former_clusters` lists the clusters that this one was cloned from.
+
+    Raise `DataDirectoryError` if the disk belongs to another node, and `StorageError` if the
+    identity cannot be committed.
     """
     is_new = storage.metadata("storage_uuid") is None
     identity = _stored_identity(storage, name, fresh_uuid, nonce, pid)
@@ -174,7 +181,7 @@ def open_identity(
 def _stored_identity(
     storage: StorageEngine, name: str, fresh_uuid: str, nonce: str, pid: int
 ) -> NodeIdentity:
-    """What the disk says of the node; `fresh_uuid` and zeros if it is new."""
+    """Read the identity from storage. A new disk gets `fresh_uuid` and zero counters."""
     uuid = storage.metadata("storage_uuid")
     return NodeIdentity(
         name=name,
@@ -190,8 +197,8 @@ def _stored_identity(
 def _choose_uuid(
     storage: StorageEngine, identity: NodeIdentity, reason: str, fresh_uuid: str, founding_uuid: str
 ) -> None:
-    """Under which uuid the disk votes. `reason`: why it lacks something, "" if it does not."""
-    # What a machine takes down with it are the last commits that were not synced; votes are.
+    """Choose and store the UUID that the disk votes under. `reason` is the rebuild reason or ""."""
+    # A host crash loses only unsynced commits, and votes are always synced.
     if reason not in ("", LOST_COMMITS):
         identity.forget_votes(storage, fresh_uuid)
         storage.set_metadata(UNSCREENED, b"1")
@@ -205,19 +212,21 @@ def _choose_uuid(
 def _is_inherited(
     storage: StorageEngine, cluster_id: str, name: str, former_clusters: Sequence[str]
 ) -> bool:
-    """Whether the disk comes from a cluster that this one was copied from.
+    """Return whether the disk comes from a cluster that this one was cloned from.
 
-    Raises `DataDirectoryError` if it is the disk of another node, or of a stranger's cluster.
+    Raise `DataDirectoryError` if the disk belongs to another node or to an unrelated cluster.
     """
     owner = storage.metadata(OWNER)
     if owner is None or owner == f"{cluster_id} {name}".encode():
         return False
-    its_cluster, _, its_name = owner.decode("utf-8", "replace").partition(" ")
-    if its_name == name and its_cluster in former_clusters:
+    owner_cluster, _, owner_name = owner.decode("utf-8", "replace").partition(" ")
+    if owner_name == name and owner_cluster in former_clusters:
         return True
-    whose = its_name if its_cluster == cluster_id else f"{its_name} from another cluster"
+    description = (
+        owner_name if owner_cluster == cluster_id else f"{owner_name} from another cluster"
+    )
     raise DataDirectoryError(
-        f"the data directory of {name} contains the data of {whose}",
+        f"the data directory of {name} contains the data of {description}",
         hint="move each node's directory back to its original location; if the directory of "
         f"{name} is lost, run `kvctl wipe {name}` to erase this one and rebuild the node "
         "from its peers",
@@ -225,5 +234,5 @@ def _is_inherited(
 
 
 def mark_clean_stop(storage: StorageEngine) -> None:
-    """Note, with the last commit, that nothing acknowledged is missing from the disk."""
+    """Record in the final commit that the disk holds every acknowledged write."""
     storage.set_metadata("clean_stop", b"1")

@@ -1,23 +1,23 @@
-"""A member: what gossip knows of one node of the cluster.
+"""The gossip record of one cluster member.
 
-A record is written by one node only, the member itself; everybody else keeps copies and passes them
-on. So two copies never conflict, one is merely older:
+Only the member itself writes its record. Other nodes keep copies and pass them on, so two copies
+never conflict, although one may be older:
 
-    generation   raised at every start; a higher one replaces the whole record
-    heartbeat    raised every round and with every answer: "alive at that moment"
-    version      raised with every change of the state; each value carries the version it came with
+    generation   incremented at every start; a higher one replaces the entire record
+    heartbeat    incremented in every round and with every probe response
+    version      incremented with every state change; each value carries its own version
 
-With its heartbeat a copy keeps when that was true, by the local clock: whoever passes it on tells
-its age. Otherwise the last heartbeats of a dead member, which reach everybody at different times,
-would look like signs of life for rounds after its death.
+A copy stores the local time at which its heartbeat was emitted, and a node that relays the
+heartbeat includes its age. Otherwise the last heartbeats of a dead member, which reach different
+nodes at different times, would look like signs of life for several rounds.
 
-Invariants: a copy at version v holds every value the member had set by then, the newest of each
-key; copying only ever goes up in (generation, heartbeat) and (generation, version). Merging whole
-records is therefore commutative, associative and idempotent. A delta that starts after the version
-a copy has would leave a gap, and is not applied; the next digest fetches what is missing.
+Invariants: a copy at version v holds the newest value of every key that the member had set by then,
+and updates only increase (generation, heartbeat) and (generation, version). Merging full records is
+therefore commutative, associative and idempotent. A delta that starts after the copy's version
+would leave a gap, so it is not applied, and the next digest exchange fetches the missing values.
 
-The record is that of Apache Cassandra's gossiper (`EndpointState`), with one difference: the
-heartbeat has a counter of its own, so that direct answers may raise it without any state.
+The record follows `EndpointState` in Apache Cassandra's gossiper, except that the heartbeat has its
+own counter, so a probe response can advance it without carrying any state.
 """
 
 from __future__ import annotations
@@ -35,25 +35,25 @@ from kvctl_node.errors import ProtocolError
 from kvctl_node.protocol.peer_messages import MemberDelta, StateValue
 
 COUNTER_MAX = (1 << 32) - 1
-"""Generations, heartbeats and versions fit four bytes: at ten a second, thirteen years a start."""
+"""The largest generation, heartbeat or version. At ten per second, it lasts 13 years per start."""
 
 
 class StateKey(IntEnum):
-    """What a member tells about itself. Numbers travel; append, never reorder.
+    """The keys of a member's gossiped state.
 
-    2 to 6, and 11, are taken.
+    The numbers are part of the wire format, so never renumber them. 2 to 6 and 11 are reserved.
     """
 
     NAME = 0
     STORAGE_UUID = 1
-    """The incarnation of its disk."""
+    """The UUID of the member's current disk."""
     RING_EPOCH = 7
     RING_HASH = 8
     ACTOR_EPOCH = 9
     ACCUSED = 10
-    """Whose heartbeats it misses: its first-hand observations (`encode_accused`)."""
+    """The members that this member suspects first-hand (see `encode_suspicions`)."""
     KEEPS_HINTS = 12
-    """1 if it keeps a hint for anybody, or a copy that belongs elsewhere, else 0."""
+    """1 if the member holds any hint or any record that belongs on another node, or else 0."""
 
 
 _OF_BYTES = (StateKey.NAME, StateKey.STORAGE_UUID, StateKey.RING_HASH, StateKey.ACCUSED)
@@ -61,7 +61,7 @@ _TYPES: dict[int, type] = {key: bytes if key in _OF_BYTES else int for key in St
 
 
 def member_id(name: str) -> int:
-    """The 64-bit id under which a member travels in digests, whatever the length of its name."""
+    """Return the 64-bit ID that represents a member in digests."""
     return mmh3.hash64(name.encode(), signed=False)[0]
 
 
@@ -69,68 +69,67 @@ _OBSERVATION = struct.Struct(">QI")
 
 
 def encode_accused(accused: Mapping[int, int]) -> bytes:
-    """Member id → generation, as it travels: 12 bytes each, in the order of ids, so that equal sets
-    are equal bytes."""
+    """Encode (member ID, generation) pairs canonically: sorted by ID, at 12 bytes each."""
     return b"".join([_OBSERVATION.pack(member, accused[member]) for member in sorted(accused)])
 
 
 @lru_cache(maxsize=NODES_MAX)
 def decode_accused(data: bytes) -> Mapping[int, int]:
-    """The reverse of `encode_accused`. Raises `ProtocolError`."""
+    """Decode the output of `encode_suspicions`. Raise `ProtocolError` if it is truncated."""
     if len(data) % _OBSERVATION.size:
         raise ProtocolError("list of suspected nodes is truncated")
     return dict(_OBSERVATION.iter_unpack(data))
 
 
 class Member(msgspec.Struct):
-    """One record. Only its owner calls `beat` and `set`; copies change by `apply`."""
+    """A member's gossip record. Only the owner calls `beat` and `set`, and copies use `apply`."""
 
     id: int
     generation: int = 0
-    """0: nothing is known but the id."""
+    """The member's generation, or 0 if only its ID is known."""
     heartbeat: int = 0
     version: int = 0
     values: dict[int, tuple[int, StateValue]] = {}
     heard_s: float = 0.0
-    """When the heartbeat was true, as a time of the local monotonic clock; of no use to others."""
+    """When the heartbeat was emitted, on the local monotonic clock. It is never sent to peers."""
 
-    # ------------------------------------------------------------ by the owner
+    # ------------------------------------------------------------ owner updates
 
     def beat(self, now_s: float) -> None:
-        """Raise the heartbeat: the member is alive now."""
+        """Increment the heartbeat to show that the member is alive."""
         assert self.heartbeat < COUNTER_MAX
         self.heartbeat += 1
         self.heard_s = now_s
 
     def set(self, key: StateKey, value: StateValue) -> bool:
-        """Publish a value; True if it is a change."""
+        """Publish a value. Return True if it changed."""
         assert type(value) is _TYPES[key]
-        held = self.values.get(key)
-        if held is not None and held[1] == value:
+        existing = self.values.get(key)
+        if existing is not None and existing[1] == value:
             return False
         self.version += 1
         self.values[key] = (self.version, value)
         return True
 
     def begin_generation(self, generation: int) -> None:
-        """Start a new life, with the same values."""
+        """Start a new generation, keeping the current values."""
         assert generation > self.generation
         self.generation, self.heartbeat = generation, 1
 
-    # ------------------------------------------------------------ by everybody
+    # ------------------------------------------------------------ deltas
 
     def delta_since(self, generation: int, version: int, now_s: float) -> MemberDelta:
-        """What someone at (generation, version) lacks; everything, if of another generation."""
+        """Return the changes since `version`, or the full record if `generation` differs."""
         age_ms = max(0, int((now_s - self.heard_s) * 1000))
         since = version if generation == self.generation else 0
-        news = {key: pair for key, pair in self.values.items() if pair[0] > since}
+        changed = {key: pair for key, pair in self.values.items() if pair[0] > since}
         return MemberDelta(
-            self.id, self.generation, self.heartbeat, age_ms, since, self.version, news
+            self.id, self.generation, self.heartbeat, age_ms, since, self.version, changed
         )
 
     def apply(self, delta: MemberDelta, now_s: float) -> bool:
-        """Take over what is newer; True if anything was."""
-        heard_s = now_s - delta.age_ms / 1000
+        """Apply the newer parts of a delta. Return True if the record changed."""
+        emitted_s = now_s - delta.age_ms / 1000
         assert delta.member == self.id
         if delta.generation < self.generation:
             return False
@@ -138,17 +137,17 @@ class Member(msgspec.Struct):
             if delta.since:
                 return False
             self.generation, self.heartbeat, self.version = delta.generation, delta.heartbeat, 0
-            self.heard_s, self.values = heard_s, {}
+            self.heard_s, self.values = emitted_s, {}
             self._take_values(delta)
             return True
-        changed = self.hear(delta.heartbeat, heard_s)
+        changed = self.hear(delta.heartbeat, emitted_s)
         if delta.since <= self.version < delta.version:
             self._take_values(delta)
             changed = True
         return changed
 
     def hear(self, heartbeat: int, heard_s: float) -> bool:
-        """Take over a heartbeat of the same generation; True if it is newer."""
+        """Apply a heartbeat from the same generation. Return True if it is newer."""
         if heartbeat <= self.heartbeat:
             return False
         self.heartbeat = heartbeat
@@ -157,59 +156,65 @@ class Member(msgspec.Struct):
 
     def _take_values(self, delta: MemberDelta) -> None:
         for key, pair in delta.values.items():
-            held = self.values.get(key)
-            if held is None or held[0] < pair[0]:
+            existing = self.values.get(key)
+            if existing is None or existing[0] < pair[0]:
                 self.values[key] = pair
         self.version = delta.version
 
-    # ------------------------------------------------------------ reading
+    # ------------------------------------------------------------ accessors
 
     def number(self, key: StateKey, default: int = 0) -> int:
-        """A number, `default` if it is not known yet."""
+        """Return an integer value, or `default` if it is not known yet."""
         value = self.values.get(key, (0, default))[1]
         assert isinstance(value, int)
         return value
 
     def data(self, key: StateKey) -> bytes:
-        """A bytes value, b"" if it is not known yet."""
+        """Return a bytes value, or b"" if it is not known yet."""
         value = self.values.get(key, (0, b""))[1]
         assert isinstance(value, bytes)
         return value
 
     @property
     def name(self) -> str:
-        """The member's name, "" while only its id is known."""
+        """The member's name, or "" if only its ID is known."""
         return self.data(StateKey.NAME).decode()
 
     @property
     def storage_uuid(self) -> str:
-        """The incarnation of the member's disk, "" while unknown."""
+        """The UUID of the member's disk, or "" if it is unknown."""
         return self.data(StateKey.STORAGE_UUID).decode()
 
     @property
     def accused(self) -> Mapping[int, int]:
-        """Whose heartbeats it misses, and in which generation. Raises `ProtocolError`."""
+        """The generation of each member that this member suspects, by member ID.
+
+        Raises `ProtocolError` if the value is malformed.
+        """
         return decode_accused(self.data(StateKey.ACCUSED))
 
     def check_invariants(self) -> None:
-        """Assert that no value is of a later version than the record."""
-        versions = {at for at, _ in self.values.values()}
+        """Assert that value versions are distinct and do not exceed the record's version."""
+        versions = {version for version, _ in self.values.values()}
         assert len(versions) == len(self.values), "two values have the same version"
         assert not versions or 0 < min(versions) <= max(versions) <= self.version
 
 
 def check_delta(delta: MemberDelta) -> None:
-    """Raises `ProtocolError` unless the delta is one that a member could have made."""
+    """Raise `ProtocolError` if a correct member could not have produced the delta."""
     counters = (delta.generation, delta.heartbeat, delta.age_ms, delta.since, delta.version)
-    if not all(0 <= one <= COUNTER_MAX for one in counters) or not delta.generation:
+    if not all(0 <= counter <= COUNTER_MAX for counter in counters) or not delta.generation:
         raise ProtocolError("gossip delta has a counter that is out of range")
-    for key, (at, value) in delta.values.items():
-        # Keys of a later release are kept and passed on unread.
-        if type(value) is not _TYPES.get(key, type(value)) or not delta.since < at <= delta.version:
+    for key, (version, value) in delta.values.items():
+        # Keys from a later release are kept and relayed without being interpreted.
+        if (
+            type(value) is not _TYPES.get(key, type(value))
+            or not delta.since < version <= delta.version
+        ):
             raise ProtocolError(f"gossip delta has a malformed value for key {key}")
-    claimed = Member(delta.member, values=delta.values)
+    candidate = Member(delta.member, values=delta.values)
     try:
-        _, _, name = claimed.accused, claimed.storage_uuid, claimed.name
+        _, _, name = candidate.accused, candidate.storage_uuid, candidate.name
     except UnicodeDecodeError as error:
         raise ProtocolError("gossip delta has a name that is not valid UTF-8") from error
     if not delta.since and member_id(name) != delta.member:

@@ -1,17 +1,20 @@
-"""Which peers this node can reach, from first-hand evidence only: a probe that was answered.
+"""Direct health checks: a peer is reachable only after it has responded to a probe.
 
-    disconnected ──connection opens──▶ unproven ──answer──▶ reachable
-         ▲                                ▲                     │
-         └──── connection closes ─────────┴── no answer in time ┘
+    disconnected ──connection opens──▶ unverified ──response──▶ reachable
+         ▲                                ▲                         │
+         └──── connection closes ─────────┴───── probe times out ───┘
 
-A link is dead when its connection is closed: a killed process closes its sockets at once. It is
-also dead when a probe stays unanswered for `link_dead_after_ms`: a paused process keeps its sockets
-open, and a cut link says nothing. It is alive again with the next direct answer, to a probe sent
-since. Merely hearing from a peer proves one direction; only an answer proves both, so a link that
-is cut one way is dead for both ends. A coordinator asks here *before* it stores anything, so that a
-write that cannot reach W replicas is refused while refusing still means "definitely not stored".
+A link is dead when its connection closes, which happens immediately if the peer is killed. It is
+also dead when a probe gets no response for `link_dead_after_ms`, because a paused process keeps its
+sockets open and a network partition is silent. The link comes back with a direct response to a
+probe sent after the failure.
 
-Probes are sent by `membership`; this class keeps the evidence.
+An incoming message proves only one direction, whereas a response proves both, so a one-way
+partition makes the link dead at both ends. A coordinator checks reachability *before* it stores
+anything. A write that cannot reach W replicas is thus rejected while it is still certain that
+nothing was stored.
+
+`membership.service` sends the probes, and this module tracks the results.
 """
 
 from __future__ import annotations
@@ -22,31 +25,31 @@ from kvctl_node.ports import Instant
 
 
 class PeerLiveness:
-    """First-hand liveness of every peer. All times in seconds of the monotonic clock."""
+    """The direct reachability of every peer. Times are in monotonic seconds."""
 
     def __init__(self, own_name: str, peers: Iterable[str], *, dead_after_ms: int) -> None:
         self._own_name = own_name
         self.peers: tuple[str, ...] = tuple(peers)
         self._dead_after_s = dead_after_ms / 1000
         self.heard_s: dict[str, float] = {}
-        """Peer → when a message of it came last: a sign of life, no proof of reachability."""
+        """When a message last arrived from each peer. This does not prove reachability."""
         self.connected: set[str] = set()
-        """Peers with an open connection from here to them."""
+        """The peers to which this node has an open connection."""
         self.reachable: set[str] = set()
-        """Peers believed reachable now; read on every request."""
+        """The peers currently considered reachable. Every request reads this set."""
         self.owed_s: dict[str, float] = {}
-        """Connected peer → since when it owes an answer (its first unanswered probe)."""
+        """When the oldest outstanding probe was sent, for each connected peer that has one."""
         self._probed_s: dict[str, float] = {}
-        """Peer → when it was last probed."""
+        """When each peer was last probed."""
         self._proof: dict[str, int] = {}
-        """Peer → the least sequence number whose answer proves anything."""
+        """The lowest probe sequence number whose response makes each peer reachable again."""
         self.expected: dict[str, float] = {}
-        """Peer that has just joined and not answered yet → until when that means nothing."""
+        """When the grace period ends for each newly joined peer that has not responded yet."""
 
     def set_peers(self, peers: Iterable[str], now: Instant) -> None:
-        """The ring has other members now; evidence about those that left is forgotten.
+        """Replace the set of peers, discarding the state of those that left.
 
-        Connections stay known: a peer may connect before the ring names it.
+        Open connections are remembered, because a peer can connect before the ring lists it.
         """
         before, self.peers = self.peers, tuple(peers)
         known = set(self.peers)
@@ -54,30 +57,30 @@ class PeerLiveness:
         for joined in known.difference(before):
             self.expected[joined] = now.monotonic_s + self._dead_after_s
         for times in (self.heard_s, self.owed_s, self._probed_s, self.expected):
-            for gone in times.keys() - known:
-                del times[gone]
-        for gone in self._proof.keys() - known:
-            del self._proof[gone]
+            for departed in times.keys() - known:
+                del times[departed]
+        for departed in self._proof.keys() - known:
+            del self._proof[departed]
 
-    # ------------------------------------------------------------ who can be asked
+    # ------------------------------------------------------------ reachability
 
     def can_reach(self, node: str) -> bool:
-        """Whether a node (this one included) is believed reachable now."""
+        """Return whether `node` is considered reachable. This node always is."""
         return node == self._own_name or node in self.reachable
 
     def reachable_of(self, nodes: tuple[str, ...]) -> tuple[str, ...]:
-        """Those of `nodes` that are believed reachable, in the same order."""
+        """Return the reachable nodes among `nodes`, in the same order."""
         reachable = self.reachable
-        own = self._own_name
+        own_name = self._own_name
         for node in nodes:
-            if node != own and node not in reachable:
-                return tuple(one for one in nodes if one == own or one in reachable)
+            if node != own_name and node not in reachable:
+                return tuple(name for name in nodes if name == own_name or name in reachable)
         return nodes
 
-    # ------------------------------------------------------------ what was heard
+    # ------------------------------------------------------------ link and probe events
 
     def on_link(self, peer: str, connected: bool, now: Instant) -> bool:
-        """The connection was opened or lost; True if the peer was reachable until now."""
+        """Record that a connection opened or closed. Return True if the peer was reachable."""
         self.owed_s.pop(peer, None)
         if connected:
             self.connected.add(peer)
@@ -88,7 +91,7 @@ class PeerLiveness:
         return was_reachable
 
     def on_probe(self, peer: str, sequence: int, now: Instant) -> None:
-        """A probe is being sent. Sequence numbers rise and are never used again."""
+        """Record an outgoing probe. Sequence numbers must increase and are never reused."""
         self._probed_s[peer] = now.monotonic_s
         if peer in self.connected:
             self.owed_s.setdefault(peer, now.monotonic_s)
@@ -96,10 +99,10 @@ class PeerLiveness:
             self._proof.setdefault(peer, sequence)
 
     def on_answer(self, peer: str, sequence: int, now: Instant) -> bool:
-        """The peer answered a probe; True if that made it reachable again.
+        """Record a probe response. Return True if it made the peer reachable again.
 
-        While our own connection to it is down there is no way to send it anything more. An answer
-        to a probe from before it became unreachable proves nothing about now.
+        The response does not count while the outgoing connection is down, because nothing more can
+        be sent to the peer. Nor does it count if the probe predates the peer's failure.
         """
         if peer in self.reachable:
             self.owed_s.pop(peer, None)
@@ -112,10 +115,10 @@ class PeerLiveness:
         self.reachable.add(peer)
         return True
 
-    # ------------------------------------------------------------ judgement
+    # ------------------------------------------------------------ timeouts
 
     def overdue(self, now: Instant) -> list[str]:
-        """Peers that just became unreachable because they owe an answer for too long."""
+        """Mark peers with a timed-out probe as unreachable, and return them."""
         oldest_s = now.monotonic_s - self._dead_after_s
         silent = [
             peer
@@ -124,37 +127,39 @@ class PeerLiveness:
         ]
         self.reachable.difference_update(silent)
         if self.expected:
-            late = [one for one, until_s in self.expected.items() if until_s <= now.monotonic_s]
-            for peer in late:
+            expired = [
+                name for name, until_s in self.expected.items() if until_s <= now.monotonic_s
+            ]
+            for peer in expired:
                 del self.expected[peer]
         return silent
 
     def distrust(self, peer: str) -> bool:
-        """Demand a new answer before the peer counts as reachable; True if it did until now."""
+        """Mark a peer unreachable until it responds again. Return True if it was reachable."""
         if peer not in self.reachable:
             return False
         self.reachable.remove(peer)
         return True
 
     def forgive(self, now: Instant) -> None:
-        """This node was stalled itself: what it missed is not held against its peers."""
+        """Restart all probe timeouts, because this node was stalled."""
         for peer in self.owed_s:
             self.owed_s[peer] = now.monotonic_s
 
     def wants_probe(self, peer: str, now: Instant, *, pause_s: float) -> bool:
-        """Whether the last probe of a connected peer was at least `pause_s` ago."""
+        """Return whether the peer is connected and has not been probed in the last `pause_s`."""
         if peer not in self.connected:
             return False
         probed_s = self._probed_s.get(peer)
         return probed_s is None or now.monotonic_s - probed_s >= pause_s
 
     def heard_ms(self, peer: str, now: Instant) -> int | None:
-        """Milliseconds since the peer was last heard, None if never."""
-        heard_s = self.heard_s.get(peer)
-        return None if heard_s is None else int((now.monotonic_s - heard_s) * 1000)
+        """Return the milliseconds since the peer's last message, or None if there was none."""
+        received_s = self.heard_s.get(peer)
+        return None if received_s is None else int((now.monotonic_s - received_s) * 1000)
 
     def check_invariants(self) -> None:
-        """Assert that belief follows from evidence."""
+        """Assert that reachability is consistent with the connection and probe state."""
         assert self.reachable <= self.connected & set(self.peers)
         assert set(self.owed_s) <= self.connected
         assert self.reachable.isdisjoint(self._proof), "a reachable peer must have no pending proof"

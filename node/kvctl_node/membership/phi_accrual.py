@@ -1,12 +1,12 @@
-"""The phi-accrual suspicion level, shown to people; nothing is decided by it.
+"""The phi accrual suspicion level, which is displayed but not used for failure detection.
 
-Phi says how surprising a silence is, given how regularly news came until now. At phi = 1 a silence
-this long happens once in 10 times, at phi = 8 once in 10^8. Intervals are taken as exponentially
-distributed, as in Apache Cassandra, so that phi = elapsed / mean * log10(e). [Hayashibara et al.,
-"The phi Accrual Failure Detector", SRDS 2004]
+Phi measures how unlikely the current silence is, given the heartbeat intervals so far. A silence
+with phi = 1 has a probability of 1 in 10, and one with phi = 8 has a probability of 1 in 10^8. As
+in Apache Cassandra, intervals are assumed to be exponentially distributed, so phi = elapsed / mean
+* log10(e) (Hayashibara et al., "The phi Accrual Failure Detector", SRDS 2004).
 
-The decision itself uses a fixed window: it can be stated ("5 seconds"), tested, and does not grow
-by itself while a loaded machine makes everybody late.
+The failure detector uses a fixed window instead. A fixed window is easy to state and to test, and
+it does not grow when an overloaded host delays every node.
 """
 
 from __future__ import annotations
@@ -14,28 +14,28 @@ from __future__ import annotations
 import math
 
 WEIGHT_OF_LATEST = 0.1
-"""Exponential moving average: about the last twenty intervals count."""
+"""The weight of the latest interval in the moving average, which spans about 20 intervals."""
 
 
 class PhiAccrual:
-    """The phi of one member. Times in seconds of the monotonic clock."""
+    """The phi estimator for one member. Times are in monotonic seconds."""
 
     def __init__(self, expected_s: float) -> None:
         self._mean_s = expected_s
         self._last_s: float | None = None
 
     def on_news(self, now_s: float) -> None:
-        """A newer heartbeat came."""
+        """Update the mean interval with a newer heartbeat."""
         if self._last_s is not None and now_s > self._last_s:
             self._mean_s += WEIGHT_OF_LATEST * (now_s - self._last_s - self._mean_s)
         self._last_s = now_s
 
     def forgive(self, now_s: float) -> None:
-        """Do not count a pause of our own as an interval."""
+        """Restart the current interval, so that a stall of this node is not counted."""
         self._last_s = now_s
 
     def phi(self, now_s: float) -> float:
-        """The suspicion level, 0 until there was any news."""
+        """Return the suspicion level, or 0 before the first heartbeat."""
         if self._last_s is None:
             return 0.0
         return (now_s - self._last_s) / max(self._mean_s, 1e-6) * math.log10(math.e)

@@ -1,14 +1,15 @@
-"""Membership of one node: its rounds of gossip and probes, and what it concludes from the answers.
+"""The membership service, which runs one node's gossip rounds and health checks.
 
-Every `gossip_interval_ms` a round: raise the own heartbeat, publish what changed in the own record,
-probe the next peers, send a digest to one live peer (sometimes to an unreachable one). While
-somebody owes an answer or is not UP, the node looks four times as often, so that verdicts and
-second probes do not wait for the next round. An idle cluster sends one small frame to each peer a
-second, and one answer.
+A round runs every `gossip_interval_ms`. The node increments its heartbeat, publishes changes to its
+own record, probes the next peers, and sends a digest to one live peer and sometimes to an
+unreachable one. While a probe is outstanding or a member is not UP, the node ticks four times per
+round, so that state changes and repeated probes do not wait for the next round. An idle node sends
+each peer one small frame and one response per second.
 
-Messages come in through the `on_<message>` handlers; what a peer's record says is handed to the
-`FailureDetector`; links are judged by `PeerLiveness`. Routing needs both and looks at one set,
-`PeerLiveness.reachable`: a member whose heartbeat goes stale leaves it too, until it has answered.
+Messages arrive through the `on_<message>` handlers. `FailureDetector` evaluates the gossip records,
+and `PeerLiveness` evaluates the links. Routing depends on both but reads a single set,
+`PeerLiveness.reachable`. A member whose heartbeat goes stale is removed from that set until it
+responds again.
 """
 
 from __future__ import annotations
@@ -32,17 +33,17 @@ from kvctl_node.protocol.peer_messages import GossipDeltas, GossipDigest, Gossip
 from kvctl_node.topology.active import RingInForce
 
 LOOKS_PER_ROUND = 4
-"""How often per round the node looks while something is amiss."""
+"""The number of ticks per round while a probe is outstanding or a member is not UP."""
 ASK_AROUND = 3
-"""Live peers that are asked for news of a member that cannot be asked directly."""
+"""The number of live peers to query about a member that cannot be probed directly."""
 PUSH_TARGETS_MAX = 8
-"""Live peers that are told at once of a new observation; the others hear by gossip."""
+"""The most peers that a new observation is pushed to. The others learn it through gossip."""
 PING_PAUSE_S = 0.001
-"""Whoever asks is asked back, but not twice in one turn."""
+"""The minimum delay between return pings, which limits them to one per turn."""
 
 
 class Membership:
-    """Runs membership for one node."""
+    """The gossip, health checks and failure detection of one node."""
 
     def __init__(
         self,
@@ -56,7 +57,11 @@ class Membership:
         *,
         keeps_foreign: Callable[[], bool],
     ) -> None:
-        """`keeps_foreign`: whether this node keeps a hint, or a copy that belongs elsewhere."""
+        """Create the service.
+
+        `has_foreign_data` returns whether this node holds a hint or a record that belongs on
+        another node.
+        """
         timing = config.timing
         self._identity = identity
         self._storage = storage
@@ -65,7 +70,7 @@ class Membership:
         self._outbox = outbox
         self._rng = rng
         self.liveness = liveness
-        """Who can be reached from here."""
+        """The direct reachability of each peer."""
         own = Member(member_id(ring.name), generation=identity.generation)
         self.gossip = Gossip(own)
         self.detector = FailureDetector(
@@ -74,45 +79,48 @@ class Membership:
             suspect_after_ms=timing.suspect_after_ms,
             interval_ms=timing.gossip_interval_ms,
         )
-        """Who is up, suspect or down."""
+        """The up, suspect or down state of each member."""
         self.clock = ClusterClock(skew_ms=timing.clock_skew_ms)
-        """What the members agree the time is."""
+        """The wall-clock time that the members agree on."""
         self.nobody_keeps_hints = False
-        """Whether nothing moves, all members answer, and all said last, of the same ring, that they
-        keep no hint and no copy that belongs elsewhere."""
+        """Whether no member holds a hint or a record that belongs on another node.
+
+        This is true only if no range is moving, all members are reachable, and their latest reports
+        are all for the current ring.
+        """
         self._interval_s = timing.gossip_interval_ms / 1000
         self._look_s = self._interval_s / LOOKS_PER_ROUND
         self._stall_s = self._interval_s + timing.link_dead_after_ms / 2000
-        """An own pause longer than this could by itself make an answer look overdue."""
+        """A local pause longer than this could be enough to make a probe look overdue."""
         self._probes = ProbeOrder(rng)
         self._followed: tuple[str, ...] = ()
         self._round_s = self._looked_s = self._asked_around_s = 0.0
         self._epochs_seen: dict[int, int] = {}
-        """Member → the highest actor epoch it was ever seen in."""
+        """The highest actor epoch seen for each member."""
         self._disks: dict[int, str] = {}
-        """Member → the uuid of its disk, as last seen."""
+        """The last seen disk UUID of each member."""
         self._reported: set[tuple[str, str]] = set()
-        """What people were told of, and need not be told again."""
+        """The conditions that have already been logged, so that each is logged only once."""
         self._publish()
 
-    # ------------------------------------------------------------ time
+    # ------------------------------------------------------------ rounds
 
     def start(self, now: Instant) -> None:
-        """Begin to watch; the first round follows with the first tick."""
+        """Start tracking the members. The first round runs on the first tick."""
         self.follow_ring(now)
         self._round_s = self._looked_s = now.monotonic_s
 
     def next_s(self) -> float:
-        """When `on_tick` has something to do, on the monotonic clock."""
+        """Return the monotonic time at which `on_tick` is next due."""
         if self.liveness.owed_s or self.detector.not_up:
             return min(self._round_s, self._looked_s + self._look_s)
         return self._round_s
 
     def on_tick(self, now: Instant) -> list[str]:
-        """Do what is due; peers that this made unreachable."""
+        """Run any due round and health checks. Return the peers that became unreachable."""
         stalled_s = now.monotonic_s - self._looked_s
         if stalled_s > self._stall_s:
-            # It accuses nobody before it has caught up.
+            # Suspect no peer until this node has caught up.
             self._outbox.record("was_stalled", stalled_ms=int(stalled_s * 1000))
             self.liveness.forgive(now)
             self.detector.forgive(now)
@@ -139,36 +147,40 @@ class Membership:
             self.send_digest(target)
 
     def _live(self, count_max: int | None = None) -> Sequence[str]:
-        """The peers that can be reached; so many of them at most, by chance."""
+        """Return the reachable peers, or a random sample of at most `count_max` of them."""
         live = self.liveness.reachable_of(self.liveness.peers)
         return live if count_max is None else self._rng.sample(live, min(len(live), count_max))
 
     def _read_records(self) -> None:
-        """What all members say of their rings, and of what they keep for others."""
+        """Log any ring mismatch in the peers' records, and update `is_cluster_clean`."""
         ring = self._ring
-        nobody_keeps_hints = not (self._keeps_foreign() or ring.moving)
+        is_clean = not (self._keeps_foreign() or ring.moving)
         for peer in self.liveness.peers:
             member = self.gossip.record_of(peer)
             is_same_epoch = member.number(StateKey.RING_EPOCH) == ring.map.epoch
-            theirs = member.data(StateKey.RING_HASH)
-            if is_same_epoch and theirs != ring.map.hash:
-                told = {"peer": peer, "epoch": ring.map.epoch, "ours": ring.map.hash.hex()}
-                self._report_once(peer, theirs.hex(), "ring_differs", **told, theirs=theirs.hex())
-            nobody_keeps_hints &= (
+            peer_hash = member.data(StateKey.RING_HASH)
+            if is_same_epoch and peer_hash != ring.map.hash:
+                fields = {"peer": peer, "epoch": ring.map.epoch, "ours": ring.map.hash.hex()}
+                self._report_once(
+                    peer, peer_hash.hex(), "ring_differs", **fields, theirs=peer_hash.hex()
+                )
+            is_clean &= (
                 is_same_epoch
                 and peer in self.liveness.reachable
                 and member.number(StateKey.KEEPS_HINTS, default=1) == 0
             )
-        self.nobody_keeps_hints = nobody_keeps_hints
+        self.nobody_keeps_hints = is_clean
 
-    def _report_once(self, who: str, what: str, kind: str, **told: Any) -> None:
+    def _report_once(self, who: str, what: str, kind: str, **fields: Any) -> None:
         if (who, what) not in self._reported:
             self._reported.add((who, what))
-            self._outbox.record(kind, **told)
+            self._outbox.record(kind, **fields)
 
     def follow_ring(self, now: Instant) -> None:
-        """Watch the members of the ring in force. Who joined is asked at once: writes may need
-        it."""
+        """Track the members of the active ring.
+
+        New members are probed immediately, because writes may need them.
+        """
         if self._ring.map.members is self._followed:
             return
         self._followed = self._ring.map.members
@@ -187,7 +199,7 @@ class Membership:
                 self.on_link(peer, now)
 
     def refuse(self, uuids: frozenset[str]) -> None:
-        """Have nothing more to do with these disks: the map in force says who was removed."""
+        """Ignore these disks from now on, because the active topology lists them as removed."""
         new = uuids - self.gossip.removed
         self.gossip.removed = uuids
         if self._identity.storage_uuid in new:
@@ -199,23 +211,23 @@ class Membership:
     # ------------------------------------------------------------ links and probes
 
     def on_link(self, peer: str, now: Instant) -> None:
-        """A link opened: ask at once, and compare what both know."""
+        """Probe a newly connected peer immediately and start a gossip exchange with it."""
         if peer in self.detector.watched:
             self._probe(peer, now, pause_s=0.0)
             self.send_digest(peer)
 
     def ask_all(self, now: Instant) -> None:
-        """This node answers probes from now on. Whoever is asked asks back, and knows it."""
+        """Probe every peer to announce that this node now responds. Each peer probes back."""
         for peer in self.liveness.peers:
             self.on_link(peer, now)
 
     def on_lost(self, peer: str, now: Instant) -> None:
-        """A link was lost: without contact a member is suspect at once."""
+        """Mark a member as suspect as soon as its link is lost."""
         if peer in self.detector.watched:
             self._judge([peer], now)
 
     def on_unproven(self, peer: str, now: Instant) -> None:
-        """Heard from a peer that counts as unreachable: ask it directly."""
+        """Probe a peer that sent a message while it was considered unreachable."""
         self._probe(peer, now, pause_s=self._look_s / 5)
 
     def _probe(self, peer: str, now: Instant, *, pause_s: float) -> None:
@@ -228,10 +240,10 @@ class Membership:
             self._outbox.send(peer, Ping(sequence, own.generation, own.heartbeat, uuid))
 
     def _probe_the_silent(self, now: Instant) -> None:
-        """Ask again whoever owes an answer, and about whoever has been silent for long.
+        """Repeat outstanding probes, and query other peers about members that have gone silent.
 
-        What SWIM does with indirect probes is done by gossip here: a member that cannot be asked is
-        asked about, before anybody accuses it.
+        Gossip takes the place of SWIM's indirect probes: before suspecting a member that it cannot
+        reach, a node asks other peers for that member's heartbeat.
         """
         for peer, since_s in list(self.liveness.owed_s.items()):
             is_recent = now.monotonic_s - since_s < self._interval_s
@@ -239,15 +251,15 @@ class Membership:
         silent = self.detector.probe_due(now)
         for peer in silent:
             self._probe(peer, now, pause_s=self._interval_s)
-        reachable, watched = self.liveness.reachable, self.detector.watched
-        is_time = now.monotonic_s - self._asked_around_s >= self._interval_s / 2
-        if is_time and any(one not in reachable and not watched[one].stale for one in silent):
+        reachable, health = self.liveness.reachable, self.detector.watched
+        is_due = now.monotonic_s - self._asked_around_s >= self._interval_s / 2
+        if is_due and any(name not in reachable and not health[name].stale for name in silent):
             self._asked_around_s = now.monotonic_s
             for peer in self._live(ASK_AROUND):
                 self.send_digest(peer)
 
     def on_ping(self, sender: str, message: Ping, now: Instant) -> None:
-        """Answer, with a heartbeat nobody has seen yet."""
+        """Respond to a ping with a new heartbeat."""
         if self._is_ghost(sender, message.storage_uuid):
             return
         own = self.gossip.own
@@ -259,20 +271,23 @@ class Membership:
         )
         self._hear(sender, message, now)
         if sender not in self.liveness.reachable:
-            # Its link to us may have come up just now, and what it answered before be lost.
+            # The sender's link to this node may be new, so its earlier responses may be lost.
             self._probe(sender, now, pause_s=PING_PAUSE_S)
 
     def on_ping_ack(self, sender: str, message: PingAck, now: Instant) -> bool:
-        """A direct answer: the only thing that makes a peer reachable. True if it just did."""
+        """Handle a ping response, which is the only way for a peer to become reachable.
+
+        Return True if the sender has just become reachable.
+        """
         if self._is_ghost(sender, message.storage_uuid) or sender not in self.detector.watched:
             return False
         if self.clock.on_answer(sender, message.sequence, message.wall_ms, now):
             self._outbox.record("clock_corrected", by_ms=self.clock.correction_ms)
         self._hear(sender, message, now)
-        if sender in self.detector.not_up:  # ticks judge the others, and tell whom this node lost
+        if sender in self.detector.not_up:  # UP members are evaluated in `on_tick`
             self._judge([sender], now)
         if self.detector.watched[sender].stale:
-            # Not news: a late answer, or a new life whose record has been asked for just now.
+            # The response is late, or is from a new generation whose record was just requested.
             return False
         came_back = self.liveness.on_answer(sender, message.sequence, now)
         if came_back:
@@ -281,7 +296,7 @@ class Membership:
         return came_back
 
     def _hear(self, sender: str, message: Ping | PingAck, now: Instant) -> None:
-        """A heartbeat straight from its owner. One of another generation needs a whole record."""
+        """Apply a direct heartbeat, or fetch the full record if its generation is different."""
         member = self.gossip.record_of(sender)
         if member.generation != message.generation:
             self.send_digest(sender)
@@ -291,30 +306,30 @@ class Membership:
     def _is_ghost(self, sender: str, uuid: str) -> bool:
         if uuid not in self.gossip.removed:
             return False
-        told = {"peer": sender, "storage_uuid": uuid}
-        self._report_once(sender, uuid, "removed_member_refused", **told)
+        fields = {"peer": sender, "storage_uuid": uuid}
+        self._report_once(sender, uuid, "removed_member_refused", **fields)
         return True
 
     # ------------------------------------------------------------ gossip
 
     def send_digest(self, peer: str) -> None:
-        """Begin an exchange with a peer."""
-        theirs, entries = self.gossip.record_of(peer), self.gossip.digest()
-        epoch, uuid = self._epochs_seen.get(theirs.id, 0), theirs.storage_uuid
-        self._outbox.send(peer, GossipDigest(entries, True, theirs.generation, epoch, uuid))
+        """Start a gossip exchange with a peer."""
+        member, entries = self.gossip.record_of(peer), self.gossip.digest()
+        epoch, uuid = self._epochs_seen.get(member.id, 0), member.storage_uuid
+        self._outbox.send(peer, GossipDigest(entries, True, member.generation, epoch, uuid))
 
     def on_gossip_digest(self, sender: str, message: GossipDigest, now: Instant) -> bool:
-        """Compare and answer. Returns whether the sender remembers a later disk of this node."""
+        """Reply to a digest. Return True if it shows that this node's disk is stale."""
         entries = decode_digest(message.entries)
-        of_this_node = (one for one in entries if one.member == self.gossip.own.id)
-        is_older = self._learn_past(sender, message, next(of_this_node, None))
+        own_entries = (entry for entry in entries if entry.member == self.gossip.own.id)
+        is_stale = self._learn_past(sender, message, next(own_entries, None))
         reply = self.gossip.on_digest(entries, now.monotonic_s, self._rng)
         if reply.deltas or reply.wanted:
             self._outbox.send(sender, reply)
-        return is_older
+        return is_stale
 
     def on_gossip_reply(self, sender: str, message: GossipReply, now: Instant) -> None:
-        """Take what this node lacked, and give what the other lacks."""
+        """Apply the deltas in a gossip reply, and send the deltas that the peer requested."""
         self.on_gossip_deltas(sender, message, now)
         deltas = self.gossip.on_wanted(message.wanted, now.monotonic_s, self._rng)
         if deltas is not None:
@@ -323,7 +338,7 @@ class Membership:
     def on_gossip_deltas(
         self, sender: str, message: GossipDeltas | GossipReply, now: Instant
     ) -> None:
-        """The last step of an exchange, or news pushed out of turn."""
+        """Apply deltas that a peer sent as part of an exchange or pushed unsolicited."""
         for member in self.gossip.on_deltas(message.deltas, now.monotonic_s):
             epoch, uuid = member.number(StateKey.ACTOR_EPOCH), member.storage_uuid
             self._epochs_seen[member.id] = max(self._epochs_seen.get(member.id, 0), epoch)
@@ -333,10 +348,10 @@ class Membership:
             self._disks[member.id] = uuid
         self._judge(self.detector.not_up, now)
 
-    # ------------------------------------------------------------ the own record
+    # ------------------------------------------------------------ local record
 
     def _publish(self) -> None:
-        """Bring the own record up to date; nobody else writes it."""
+        """Update this node's own gossip record."""
         own, ring = self.gossip.own, self._ring
         own.set(StateKey.NAME, ring.name.encode())
         own.set(StateKey.STORAGE_UUID, self._identity.storage_uuid.encode())
@@ -346,59 +361,59 @@ class Membership:
         own.set(StateKey.KEEPS_HINTS, int(self._keeps_foreign()))
 
     def _learn_past(self, witness: str, message: GossipDigest, entry: DigestEntry | None) -> bool:
-        """Compare what a peer remembers of this node with what its own disk knows; True if that is
-        less.
+        """Return True if a peer remembers a later state of this node than its disk holds.
 
-        An old disk is nearly always known for one when the node starts (`identity`). If it was not,
-        the node takes a new generation, actor epoch and uuid now, so as to repeat no dot or vote.
+        A stale disk is almost always detected at startup (see `identity`). If it is only detected
+        here, the node takes a new generation, actor epoch and UUID so that it reuses no dot or
+        vote.
         """
         own, identity, uuid = self.gossip.own, self._identity, message.your_storage_uuid
         is_other_disk = uuid not in ("", identity.storage_uuid)
         if is_other_disk:
             self._report_once("", uuid, "disk_is_new", witness=witness, before=uuid)
-        # Further on than we are, or as far on another disk: a run of it that this disk does not
-        # know of.
-        is_older = (
+        # A peer that saw a later state, or this generation on another disk, knows of a run that
+        # this disk has no record of.
+        is_stale = (
             message.your_actor_epoch > identity.actor_epoch
             or (is_other_disk and message.your_generation == identity.generation)
             or (entry is not None and knows_more(entry, own))
         )
-        if is_older:
+        if is_stale:
             if not identity.forgot_votes:
                 identity.forget_votes(self._storage, self._rng.randbytes(16).hex())
             identity.disown_actors(self._storage, above=message.your_actor_epoch)
             identity.raise_generation(self._storage, above=message.your_generation)
             own.begin_generation(identity.generation)
             self._publish()
-            told = {"generation": identity.generation, "actor_epoch": identity.actor_epoch}
-            self._outbox.record("disk_is_older", witness=witness, **told)
-        return is_older
+            fields = {"generation": identity.generation, "actor_epoch": identity.actor_epoch}
+            self._outbox.record("disk_is_older", witness=witness, **fields)
+        return is_stale
 
-    # ------------------------------------------------------------ judgement
+    # ------------------------------------------------------------ failure detection
 
     def _judge(self, names: Iterable[str], now: Instant) -> None:
-        """Let the detector conclude, and tell people and peers."""
+        """Run the failure detector, log its events, and publish this node's observations."""
         events = self.detector.judge(names, self.liveness.reachable, now)
         for kind, fields in events:
             self._outbox.record(kind, **fields)
-        accused = self.detector.accused()
-        if events or accused:
-            self._publish_observations(accused, now)
+        suspicions = self.detector.accused()
+        if events or suspicions:
+            self._publish_observations(suspicions, now)
 
     def _publish_observations(self, accused: Mapping[str, int], now: Instant) -> None:
-        """Put the own observations into the own record, and push them if they changed."""
+        """Store the suspicions in this node's record, and push them to peers if they changed."""
         own = self.gossip.own
-        missed = {member_id(name): generation for name, generation in accused.items()}
+        by_id = {member_id(name): generation for name, generation in accused.items()}
         version = own.version
-        if not own.set(StateKey.ACCUSED, encode_accused(missed)):
+        if not own.set(StateKey.ACCUSED, encode_accused(by_id)):
             return
         own.beat(now.monotonic_s)
-        news = GossipDeltas((own.delta_since(own.generation, version, now.monotonic_s),))
+        update = GossipDeltas((own.delta_since(own.generation, version, now.monotonic_s),))
         for peer in self._live(PUSH_TARGETS_MAX):
-            self._outbox.send(peer, news)
+            self._outbox.send(peer, update)
 
     def check_invariants(self) -> None:
-        """Assert what must hold between turns."""
+        """Assert the invariants that hold between turns."""
         self.gossip.check_invariants()
         self.detector.check_invariants()
         self.liveness.check_invariants()
