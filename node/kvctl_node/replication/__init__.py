@@ -1,25 +1,25 @@
-"""Copies of a key, on several nodes: kept, brought to those who missed them, compared and restored.
+"""Replication: storing records, delivering missed writes, and repairing replicas.
 
-* `replica`: a node's own copies, and what it does with them for others.
-* `handoff`: what belongs to others: hints for nodes that are away, and stray copies.
-* `anti_entropy`: two replicas compare what they hold.
-* `filling`: partitions of which a node may lack something, after a loss or a move.
-* `own_progress`: how far all of these are with a change of owners.
-* `conversation`: a task that takes many questions, written as one generator.
+* `replica`: the node's local records, and the requests that it serves for other nodes.
+* `handoff`: hinted handoff, and cleanup of records that belong on other nodes.
+* `anti_entropy`: Merkle tree exchanges between two replicas.
+* `bootstrap`: streaming of new ranges, and rebuilding after data loss.
+* `tombstone_gc`: garbage collection of tombstones.
+* `task`: generator-based tasks that span several turns.
 
-**How a copy travels.** Its receiver merges it into its own (`replica/copies`), and answers once
-that is durable. To merge twice changes nothing, so whatever is lost can be sent again. A copy
-that comes too late is not merged, since its key may have been deleted and reaped since. Each sender
-learns a different thing from the answer:
+**How records are replicated.** The receiver merges a record into its own (`replica.local_replica`)
+and responds once the result is durable. Merging is idempotent, so a lost message can simply be
+resent. A record that arrives after its deadline is not merged, because its key may have been
+deleted and reaped in the meantime. The response means something different to each sender:
 
-    sender            message      what the answer tells
-    a put             ReplicaPut   it counts toward W; for an overwrite, what else was there
-    a read repair     ReplicaPut   only a blocking one waits for it
-    `hinted_handoff`  HandoffPut   an owner has it: the hint goes
-    `stray_copies`    HomeCopies   which owners hold it; once W do, the sender drops it
-    `comparison`      RepairKeys   what the receiver has more: that is merged here
+    sender            message      meaning of the response
+    put               ReplicaPut   counts toward W; for an overwrite, reports other versions
+    read repair       ReplicaPut   only a blocking read repair waits for it
+    hinted handoff    HandoffPut   the target has the record, so the hint is removed
+    stray cleanup     HomeCopies   the replica has the record; after W, the sender drops it
+    anti-entropy      RepairKeys   carries the versions that the sender lacks and then merges
 
-Puts also travel several in a message, and by a relay to another data center. A node that fills is
-sent small copies with the list of their keys (`MerkleKeysReply`). Nodes of 0.2.0 use the same
-messages, which is why a cluster can be upgraded node by node.
+Puts can also be batched in one message, or relayed to another data center. A bootstrapping or
+rebuilding node receives small records together with the key listing (`MerkleKeysReply`). Release
+0.2.0 uses the same messages, which makes rolling upgrades possible.
 """

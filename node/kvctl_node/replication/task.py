@@ -1,14 +1,14 @@
-"""Conversations: what a node does with others over many turns, told from top to bottom.
+"""Generator-based tasks, for protocols that span several turns of the event loop.
 
-A node never waits: it handles a message, and its turn is over. What takes several questions would
-have to remember how far it has come, and to look that up whenever an answer arrives. A generator
-does that by itself. So each such task is a `Story`, which reads like a program that waits:
+A node never blocks: it handles a message and ends its turn. A protocol with several round trips
+would need an explicit state machine to track its progress between responses. A generator tracks
+that state implicitly, so a `Task` reads like blocking code:
 
-    answers = yield from talk.ask({"n2": question, "n3": question}, Answer)
-    yield talk.now.monotonic_s + 1.5
+    responses = yield from runner.request({"n2": query, "n3": query}, Response)
+    yield runner.now.monotonic_s + 1.5
 
-It goes on in the turn of the last answer, or when the time is over: then answers are missing. Other
-turns lie between, so whatever it knew before it waited may have changed.
+A task resumes in the turn of the last response, or at the timeout with some responses missing.
+Other turns run in between, so any state that the task read before it yielded may have changed.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from kvctl_node.ports.outbox import Outbox
 
 T = TypeVar("T")
 Story = Generator[float, None, T]
-"""It yields until when it waits, on the monotonic clock."""
+"""A generator that yields the monotonic time at which it wants to resume."""
 
 
 class _Answer(Protocol):
@@ -32,18 +32,18 @@ class _Answer(Protocol):
 
 A = TypeVar("A", bound=_Answer)
 Awaited = tuple[str, int]
-"""Who is to answer, and the id of the question."""
+"""An expected response, as (node name, request ID)."""
 
 
 class Conversation:
-    """One story at a time, and the answers that it waits for."""
+    """A runner for one task at a time, which collects the responses that the task awaits."""
 
     def __init__(self, outbox: Outbox, timeout_ms: int) -> None:
-        """`timeout_ms`: how long answers are waited for."""
+        """Create a runner that waits up to `timeout_ms` for responses."""
         self.now = Instant(0.0, 0)
-        """The time of the turn in which the story goes on."""
+        """The time of the turn in which the task last resumed."""
         self.next_s = math.inf
-        """When it goes on, if nobody answers before."""
+        """When the task resumes, unless its last response arrives earlier."""
         self._outbox = outbox
         self._timeout_s = timeout_ms / 1000
         self._story: Iterator[float] = iter(())
@@ -52,25 +52,25 @@ class Conversation:
         self._answers: dict[Awaited, Any] = {}
 
     def begin(self, story: Story[None]) -> None:
-        """Tell this one from the next tick on, in place of any other."""
+        """Run `task` from the next tick on, replacing any current task."""
         self._story, self._awaited, self.next_s = story, set(), 0.0
 
     def wake(self) -> None:
-        """End a pause; answers are waited for all the same."""
+        """End the task's sleep early. This has no effect while it is waiting for responses."""
         if not self._awaited:
             self.next_s = 0.0
 
     def on_tick(self, now: Instant) -> None:
-        """Go on if it is time."""
+        """Resume the task if its sleep or timeout has elapsed."""
         if now.monotonic_s >= self.next_s:
             self._go_on(now)
 
     def on_answer(self, sender: str, message: _Answer, now: Instant) -> None:
-        """Go on if this was the last answer; one that nobody waits for is ignored."""
-        answer = (sender, message.id)
-        if answer in self._awaited and type(message) is self._expected:
-            self._awaited.remove(answer)
-            self._answers[answer] = message
+        """Record an awaited response, and resume the task if it is the last. Ignore any other."""
+        key = (sender, message.id)
+        if key in self._awaited and type(message) is self._expected:
+            self._awaited.remove(key)
+            self._answers[key] = message
             if not self._awaited:
                 self._go_on(now)
 
@@ -79,22 +79,22 @@ class Conversation:
         self.next_s = next(self._story, math.inf)
 
     def ask(self, questions: Mapping[str, Any], expected: type[A]) -> Story[dict[str, A]]:
-        """Send each node its message; returns the answers that came in time, by node."""
+        """Send each node its message, and return the responses that arrive in time, by node."""
         for node, message in questions.items():
             self._outbox.send(node, message)
         awaited = {(node, message.id) for node, message in questions.items()}
-        answers = yield from self.wait_for(awaited, expected)
-        return {node: answers[node, id_] for node, id_ in answers}
+        responses = yield from self.wait_for(awaited, expected)
+        return {node: responses[node, id_] for node, id_ in responses}
 
     def wait_for(self, awaited: set[Awaited], expected: type[A]) -> Story[dict[Awaited, A]]:
-        """The answers that came in time."""
-        answers: dict[Awaited, A] = {}
-        self._awaited, self._answers, self._expected = awaited, answers, expected
+        """Wait for the `awaited` responses, and return those that arrive before the timeout."""
+        responses: dict[Awaited, A] = {}
+        self._awaited, self._answers, self._expected = awaited, responses, expected
         if awaited:
             yield self.now.monotonic_s + self._timeout_s
         self._awaited = set()
-        return answers
+        return responses
 
     def check_invariants(self, own_name: str) -> None:
-        """Assert that this node does not wait for itself."""
+        """Assert that this node is not waiting for a response from itself."""
         assert all(node != own_name for node, _ in self._awaited)

@@ -1,32 +1,34 @@
-"""Forgetting tombstones: the only way in which a key's history ever ends.
+"""Tombstone garbage collection (reaping), the only way in which a key's history ends.
 
-A tombstone has to outlive every older copy of its key, or the deleted value would come back. So it
-goes only when nobody has anything older left, and when that was asked of everybody:
+A tombstone must outlive every older copy of its key, or the deleted value would reappear. It is
+therefore dropped only after every member has confirmed that no older copy remains:
 
-    find ──▶ ask all members ──▶ pause ──▶ ask them again ──▶ order the other primaries ──▶ drop
-             every primary holds exactly this tombstone, and nobody a hint,        the own copy
-             a stand-in's copy or a copy that was left behind by a move
+    find ──▶ query all members ──▶ pause ──▶ query again ──▶ other primaries drop ──▶ drop locally
+             (every primary holds exactly this tombstone, and no node
+             holds a hint, a fallback record or a stray left by a move)
 
-* Only tombstones older than the grace time are looked at; it is longer than hints, retries and
-  messages live.
-* Asking twice, the second time after all first answers, meets a hint that moved from one member to
-  another between their answers.
-* The pause before that is longer than any message with an older copy lives: a hint, a repair or a
-  replica's write that was sent before the first answers has come and been seen by the second, or is
-  refused for its deadline. (A second copy of a delivered hint, held back by the network until after
-  the drop, would bring the value back.)
-* Each drop is compare-and-delete: a primary whose copy changed meanwhile keeps it.
-* A primary raises its actor epoch before it drops copies that it minted dots for, once per batch,
-  so that a key created again never repeats a dot.
-* The asker drops last, and only what all others have dropped. If an answer is lost, its copy stays
-  and anti-entropy brings the tombstone back to the others: forgetting is tried again later.
-* Each primary keeps account of how young the forgotten tombstones may have been: an old disk that
-  is put back is screened by it (`disk_screening`).
+* Only tombstones older than the grace period are considered. The grace period is longer than the
+  lifetime of hints, retries and messages.
+* The second query starts after all responses to the first, which catches a hint that moved between
+  two members while they were responding.
+* The pause is longer than the lifetime of any message that carries an older record. A hint, repair
+  or replica write sent before the first responses has either arrived by the second query or is
+  rejected as expired. Otherwise, a duplicate of a delivered hint could arrive after the drop and
+  resurrect the value.
+* Each drop is a compare-and-delete, so a primary keeps a record that changed in the meantime.
+* Before dropping records that it minted dots for, a primary raises its actor epoch, once per batch,
+  so that a recreated key never reuses a dot.
+* The initiator drops last, and drops only what all other primaries have dropped. If a response is
+  lost, the initiator keeps its tombstone, anti-entropy restores it on the others, and a later sweep
+  retries.
+* Each primary records a watermark for the newest tombstone that it may have reaped. The stale-disk
+  scrub checks restored disks against it (`bootstrap.stale_disk_scrub`).
 
-Any member missing, at any step, ends the attempt. The first owner of a partition does the asking.
+The first replica of a partition is the initiator. An unreachable member at any step aborts the
+attempt.
 
-What goes wrong without a new epoch is told in riak_kv's issues 679 and 1094. Asking every member
-twice is ours.
+riak_kv issues 679 and 1094 describe what goes wrong without a new actor epoch. Querying every
+member twice is specific to kvctl.
 """
 
 from __future__ import annotations
@@ -51,28 +53,27 @@ from kvctl_node.topology.active import RingInForce
 SLICE_KEYS = 128
 SLICE_BYTES_MAX = 1024 * 1024
 SLICE_INTERVAL_S = 0.25
-"""Looking for old tombstones reads everything once per interval; there is no hurry, and a busy node
-has better things to do."""
+"""The pause between slices. A sweep reads all data and is not urgent, so it runs slowly."""
 BATCH_KEYS = 64
-"""So many tombstones are asked about together, and at most a slice more."""
+"""The number of tombstones that triggers a round. A batch can exceed it by up to one slice."""
 
 
 class Tombstone(NamedTuple):
-    """A copy that may be forgotten if it still has this digest everywhere."""
+    """A tombstone that can be reaped if it still has this digest on every replica."""
 
     key: bytes
     digest: bytes
 
 
 def is_forgettable(stored: StoredObject, now: Instant, grace_ms: int) -> bool:
-    """Whether nothing but tombstones is left, and the youngest write is older than the grace."""
+    """Return whether the object has only tombstones and its last write is past the grace period."""
     if not stored.deleted or not stored.siblings:
         return False
     return now.wall_ms - youngest_ms(stored.context) > grace_ms
 
 
 class TombstoneReaping:
-    """Looks for old tombstones of which this node is the first owner, and gets them forgotten."""
+    """The tombstone garbage collector, which sweeps the ranges whose first replica is this node."""
 
     def __init__(
         self,
@@ -102,39 +103,39 @@ class TombstoneReaping:
         }
 
     def next_s(self) -> float:
-        """When there is something to do, on the monotonic clock."""
+        """Return the monotonic time at which `on_tick` is next due."""
         return self._talk.next_s
 
     def on_tick(self, now: Instant) -> None:
-        """Go on if it is time."""
+        """Resume the sweep if it is due."""
         self._talk.on_tick(now)
 
     def on_new_ring(self) -> None:
-        """Owners have changed: who was asked before may not have told of everything."""
+        """Restart the sweep, because confirmations under the previous ring may be incomplete."""
         self._talk.begin(self._sweep())
 
-    # ------------------------------------------------------------ asking
+    # ------------------------------------------------------------ initiator
 
     def _sweep(self) -> Story[None]:
-        """Look through everything, again and again."""
-        talk, interval_s = self._talk, self._config.reap_interval_ms / 1000
+        """Scan all local records periodically, and reap old tombstones in batches."""
+        runner, interval_s = self._talk, self._config.reap_interval_ms / 1000
         if not interval_s:
             return
-        due_s = talk.now.monotonic_s + interval_s * (0.5 + self._rng.random())
+        due_s = runner.now.monotonic_s + interval_s * (0.5 + self._rng.random())
         while True:
             yield due_s
-            due_s = talk.now.monotonic_s + interval_s
-            found: list[Tombstone] = []
+            due_s = runner.now.monotonic_s + interval_s
+            batch: list[Tombstone] = []
             cursor: Position | None = Position(0, b"")
             while cursor is not None and self._all_reachable():
-                cursor = self._look_on(cursor, found)
-                if len(found) >= BATCH_KEYS or cursor is None:
-                    yield from self._forget(found)
-                    found = []
-                yield talk.now.monotonic_s + SLICE_INTERVAL_S
+                cursor = self._look_on(cursor, batch)
+                if len(batch) >= BATCH_KEYS or cursor is None:
+                    yield from self._forget(batch)
+                    batch = []
+                yield runner.now.monotonic_s + SLICE_INTERVAL_S
 
     def _look_on(self, cursor: Position, found: list[Tombstone]) -> Position | None:
-        """Add the tombstones of one slice; returns where to go on."""
+        """Append the reapable tombstones in one slice to `found`, and return the next position."""
         stop = self._ring.map.partitions
         page = read_on(self._storage, cursor, stop, keys_max=SLICE_KEYS, bytes_max=SLICE_BYTES_MAX)
         for partition, key, record in page.entries:
@@ -153,7 +154,7 @@ class TombstoneReaping:
         return not self._ring.moving and all(map(self._liveness.can_reach, members))
 
     def _forget(self, tombstones: list[Tombstone]) -> Story[None]:
-        """Have these dropped everywhere, but for those that somebody objects to."""
+        """Reap these tombstones on every replica, skipping any that are not confirmed."""
         tombstones = yield from self._agreed(ReapQuestion, tombstones)
         yield self._talk.now.monotonic_s + self._message_life_s()
         tombstones = yield from self._agreed(ReapQuestion, tombstones)
@@ -163,49 +164,58 @@ class TombstoneReaping:
     def _agreed(
         self, kind: type[ReapQuestion | ReapOrder], tombstones: list[Tombstone]
     ) -> Story[list[Tombstone]]:
-        """Send these to all; returns those to which everybody who is concerned has agreed."""
+        """Send one query or order to all members, and return the tombstones that were confirmed."""
         tombstones = list(filter(self._is_clear, tombstones))
         if not tombstones or not self._all_reachable():
             return []
         deadline_ms = self._talk.now.wall_ms + self._timing.replica_timeout_ms
-        question = kind(self._outbox.next_id(), tuple(tombstones), deadline_ms)
+        request = kind(self._outbox.next_id(), tuple(tombstones), deadline_ms)
         expected: type[ReapAnswer | ReapDone] = ReapAnswer if kind is ReapQuestion else ReapDone
-        answers = yield from self._talk.ask(dict.fromkeys(self._ring.peers(), question), expected)
-        agreed = set[tuple[str, Tombstone]]()
-        for node, answer in answers.items():
-            said = answer.clear if isinstance(answer, ReapAnswer) else answer.dropped
-            agreed.update((node, one) for one, yes in zip(tombstones, said, strict=False) if yes)
+        responses = yield from self._talk.ask(dict.fromkeys(self._ring.peers(), request), expected)
+        confirmed = set[tuple[str, Tombstone]]()
+        for node, response in responses.items():
+            results = response.clear if isinstance(response, ReapAnswer) else response.dropped
+            confirmed.update(
+                (node, tombstone) for tombstone, ok in zip(tombstones, results, strict=False) if ok
+            )
         return [
-            one
-            for one in tombstones
-            if all((node, one) in agreed for node in self._concerned(kind, one.key))
+            tombstone
+            for tombstone in tombstones
+            if all((node, tombstone) in confirmed for node in self._concerned(kind, tombstone.key))
         ]
 
     def _concerned(self, kind: type[ReapQuestion | ReapOrder], key: bytes) -> Iterable[str]:
-        """Every other member has to clear it, and every other owner to drop it."""
+        """Return the peers that must confirm: members for a query, replicas for an order."""
         nodes = self._ring.map.members if kind is ReapQuestion else self._owners_of(key)
         return (node for node in nodes if node != self._ring.name)
 
     def _message_life_s(self) -> float:
-        """How long a copy that somebody has read or sent may still turn up: one replica timeout
-        while a coordinator collects answers, and one while what it sends then is on its way."""
+        """Return how long a record that was already read or sent can still arrive.
+
+        This allows one replica timeout for a coordinator to collect responses, another for its
+        resulting message to be delivered, and clock skew for both.
+        """
         timing = self._timing
         return (2 * timing.replica_timeout_ms + 2 * timing.clock_skew_ms) / 1000
 
-    # ------------------------------------------------------------ answering
+    # ------------------------------------------------------------ responder
 
     def on_reap_question(self, sender: str, message: ReapQuestion, now: Instant) -> None:
-        """Answer for this node."""
-        clear = tuple(self._is_clear(Tombstone(*one)) for one in message.keys)
+        """Report which of the tombstones this node confirms as safe to reap."""
+        clear = tuple(self._is_clear(Tombstone(*entry)) for entry in message.keys)
         self._outbox.send(sender, ReapAnswer(message.id, clear))
 
     def on_reap_order(self, sender: str, message: ReapOrder, now: Instant) -> None:
-        """Drop what may be dropped, durably with this turn, and say so."""
-        dropped = self._drop([Tombstone(*one) for one in message.keys], now)
+        """Drop the eligible tombstones durably, and report which ones were dropped."""
+        dropped = self._drop([Tombstone(*entry) for entry in message.keys], now)
         self._outbox.send(sender, ReapDone(message.id, tuple(dropped)))
 
     def _is_clear(self, tombstone: Tombstone) -> bool:
-        """A primary: just this copy and nothing else; anybody else: nothing at all."""
+        """Return whether this node's state allows the tombstone to be reaped.
+
+        A primary must hold exactly this tombstone, without hints. Any other node must have no
+        record of the key.
+        """
         key = tombstone.key
         if self._replica.unproven or key in self._replica.doubted:
             return False
@@ -218,22 +228,26 @@ class TombstoneReaping:
         return record is not None and record.digest == tombstone.digest and not record.hints
 
     def _drop(self, tombstones: list[Tombstone], now: Instant) -> list[bool]:
-        """Compare and delete; which of them are gone."""
+        """Drop the tombstones by compare-and-delete, and return whether each one was dropped."""
         grace_ms = self._config.reap_grace_ms - 2 * self._timing.clock_skew_ms
         dropped = []
-        for one in tombstones:
-            partition = self._ring.map.partition_of(one.key)
-            gone = False
-            if self._ring.name in self._owners_of(one.key) and self._is_clear(one):
-                record = self._storage.get(partition, one.key)
+        for tombstone in tombstones:
+            partition = self._ring.map.partition_of(tombstone.key)
+            was_dropped = False
+            if self._ring.name in self._owners_of(tombstone.key) and self._is_clear(tombstone):
+                record = self._storage.get(partition, tombstone.key)
                 assert record is not None, "a primary replica that is clear must hold the record"
-                # Whatever was ordered: nothing but an old tombstone is ever dropped.
+                # Check locally as well, so that no order can drop anything but an old tombstone.
                 if is_forgettable(decode_object(record.content), now, grace_ms):
-                    self._replica.forget(partition, one.key)
-                    gone = True
-            dropped.append(gone)
+                    self._replica.forget(partition, tombstone.key)
+                    was_dropped = True
+            dropped.append(was_dropped)
         if any(dropped):
-            keys = [one.key for one, gone in zip(tombstones, dropped, strict=True) if gone]
+            keys = [
+                tombstone.key
+                for tombstone, was_dropped in zip(tombstones, dropped, strict=True)
+                if was_dropped
+            ]
             self._outbox.record("tombstone_reaped", count=len(keys), keys=names_of(keys))
             note_reaped(self._storage, now.wall_ms - grace_ms)
         return dropped
@@ -242,5 +256,5 @@ class TombstoneReaping:
         return self._ring.map.owners[self._ring.map.partition_of(key)]
 
     def check_invariants(self) -> None:
-        """Assert that this node never waits for itself."""
+        """Assert that this node is not waiting for a response from itself."""
         self._talk.check_invariants(self._ring.name)

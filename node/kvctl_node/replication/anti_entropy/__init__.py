@@ -1,11 +1,12 @@
-"""Anti-entropy: two replicas compare Merkle trees and exchange the keys that differ (Dynamo §4.7).
+"""Anti-entropy repair: two replicas compare Merkle trees and exchange the keys that differ.
 
-1. `merkle_pair`: the hashes of what two nodes share, from the `replication/replica/merkle_tree` of
-   this one.
-2. `schedule`: which pairs are compared, and when.
-3. `comparison`: the asking side, from the root to the keys that differ, and their copies.
-4. `answers`, `key_listing`: the answering side. It keeps no state.
-5. `comparison_plan`: what a comparison is to do, and how fast.
-6. `parcel`: the copies that go in one message.
-7. `commands`: what operators ask.
+* `merkle_pair`: the tree over the ranges that two nodes share, built on `replica.merkle_tree`.
+* `scheduler`: decides which peers to run exchanges with, and when.
+* `exchange`: the initiating side, which descends from the root and repairs differing keys.
+* `responder`, `key_listing`: the responding side, which is stateless.
+* `exchange_plan`: the parameters of an exchange, and its rate limit.
+* `repair_batch`: the records that fit in one repair message.
+* `admin`: the operator commands.
+
+Source: DeCandia et al., "Dynamo", SOSP 2007, section 4.7.
 """

@@ -1,9 +1,9 @@
-"""What an operator may ask of anti-entropy: compare, repair, and how far that has come.
+"""The admin commands for anti-entropy: compare, repair, report progress and inspect trees.
 
-A comparison descends the Merkle tree by itself. A person can descend it, too, step by step: ask
-both nodes of a pair for the hashes of the same level, compare the answers, and continue with the
-children that differ, down to the keys of a leaf. Nothing is changed by that, and the size of an
-answer is bounded.
+An exchange descends the Merkle tree automatically, but an operator can also do so step by step:
+request the hashes of one level from both nodes, compare them, and continue with the children that
+differ, down to the keys in a leaf. These requests are read-only, and their responses are bounded in
+size.
 """
 
 from __future__ import annotations
@@ -43,11 +43,11 @@ from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION
 from kvctl_node.topology.active import RingInForce
 
 PARENTS_MAX = 64
-"""Parents one question may name: their children's hashes are at most 64 KiB."""
+"""The most parents in one request, which limits their children's hashes to 64 KiB."""
 
 
 class AntiEntropyCommands:
-    """Answers all commands about comparisons and their trees."""
+    """The handlers for the admin commands about exchanges and Merkle trees."""
 
     def __init__(self, schedule: AntiEntropy, ring: RingInForce, replica: Replica) -> None:
         self._schedule = schedule
@@ -55,7 +55,7 @@ class AntiEntropyCommands:
         self._replica = replica
 
     def register(self, admin: AdminCommands) -> None:
-        """Offer all of them."""
+        """Register all anti-entropy commands."""
         admin.register(REPAIR, self.on_repair_command)
         admin.register(MERKLE, self.on_merkle_command)
         admin.register(REPAIR_STATUS, self.on_status_command)
@@ -64,19 +64,19 @@ class AntiEntropyCommands:
         admin.register(MERKLE_KEYS, self.on_keys_command)
 
     def on_repair_command(self, arguments: RepairRequest, now: Instant) -> RepairStarted:
-        """Start to repair. Raises `InvalidRequestError` for names that are no peers."""
+        """Start a repair with each peer. Raise `InvalidRequestError` if a name is not a peer."""
         if arguments.peers is None:
             peers = [
                 peer for peer in self._ring.peers() if self._schedule.pair_with(peer).partitions
             ]
         else:
-            peers = [self._peer_named(one) for one in arguments.peers]
+            peers = [self._peer_named(name) for name in arguments.peers]
         return RepairStarted(
             {peer: self._schedule.command(peer, CompareMode.REPAIR, now) for peer in peers}
         )
 
     def on_merkle_command(self, arguments: CompareRequest, now: Instant) -> CompareStarted:
-        """Start to compare. Raises `InvalidRequestError` where there is nothing to compare."""
+        """Start a read-only exchange. Raise `InvalidRequestError` for an invalid peer or range."""
         peer, partition = self._peer_named(arguments.peer), arguments.partition
         if partition is not None and partition not in self._schedule.pair_with(peer).partitions:
             raise InvalidRequestError(
@@ -86,12 +86,12 @@ class AntiEntropyCommands:
         return CompareStarted(self._schedule.command(peer, CompareMode.READ_ONLY, now, partition))
 
     def on_status_command(self, arguments: SessionsRequest, now: Instant) -> ComparisonsAnswer:
-        """How far comparisons have come."""
+        """Return the progress of the requested exchanges."""
         rows = self._schedule.rows(arguments.sessions)
         return ComparisonsAnswer(pairs=rows, rebuilding=self._schedule.filling.loss)
 
     def on_roots_command(self, arguments: NoArguments, now: Instant) -> RootsAnswer:
-        """The root of the tree shared with each peer."""
+        """Return the root hash of the tree shared with each peer."""
         roots = {}
         for peer in self._ring.peers():
             pair = self._schedule.pair_with(peer)
@@ -100,7 +100,7 @@ class AntiEntropyCommands:
         return RootsAnswer(roots=roots, rebuilding=self._schedule.filling.loss)
 
     def on_hashes_command(self, arguments: HashesRequest, now: Instant) -> HashesAnswer:
-        """The hashes of a level, below some parents. Raises `InvalidRequestError`."""
+        """Return the parents' child hashes. Raise `InvalidRequestError` on bad input."""
         pair = self._pair_named(arguments.peer)
         if arguments.level not in tuple(MerkleLevel):
             raise InvalidRequestError(f"invalid Merkle tree level {arguments.level}")
@@ -118,19 +118,19 @@ class AntiEntropyCommands:
         )
 
     def on_keys_command(self, arguments: KeysRequest, now: Instant) -> KeysAnswer:
-        """What this node holds in a leaf. Raises `InvalidRequestError`, also if it is damaged."""
+        """Return the keys in a leaf. Raise `InvalidRequestError` on bad input or corrupt data."""
         pair = self._pair_named(arguments.peer)
         partition, leaf = divmod(arguments.leaf, LEAVES_PER_PARTITION)
         if partition not in pair.partitions:
             raise InvalidRequestError(f"the two nodes are not both replicas of range {partition}")
         try:
-            held, end = list_keys(self._replica.storage, partition, 1 << leaf, arguments.start)
+            records, end = list_keys(self._replica.storage, partition, 1 << leaf, arguments.start)
         except CorruptRecordError as error:
             raise InvalidRequestError(
                 f"cannot read range {partition}: {error.message}",
                 hint="run `kvctl repair` to restore it from the other replicas",
             ) from error
-        keys = tuple(_described(key, record) for key, record in held.items())
+        keys = tuple(_described(key, record) for key, record in records.items())
         return KeysAnswer(keys=keys, next=end)
 
     def _pair_named(self, peer: str) -> PairTree:
@@ -151,5 +151,5 @@ def _described(key: bytes, record: Record) -> KeyRow:
         key=key,
         digest=record.digest.hex(),
         clock=tuple(fold_version(stored.context)),
-        dots=tuple(fold_dot(one.dot, stored.context) for one in stored.siblings),
+        dots=tuple(fold_dot(sibling.dot, stored.context) for sibling in stored.siblings),
     )

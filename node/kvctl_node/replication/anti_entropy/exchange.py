@@ -1,18 +1,18 @@
-"""One comparison of this node with another, from the root of their trees to the keys that differ.
+"""One anti-entropy exchange with a peer, from the Merkle root down to the keys that differ.
 
-    ROOT ─ equal ─▶ done: one hash
-      └▶ GROUP ─▶ PARTITION ─┬─ few keys are here ─▶ all of them are listed
-                             └▶ LEAF ─▶ the keys of the leaves that differ are listed
-    keys that differ ─┬─ read only ──▶ counted
-                      ├─ repair ─────▶ exchanged at once, both ways
-                      └─ background ─▶ pause ─▶ compared again ─▶ exchanged
+    ROOT ─ equal ─▶ done after one hash
+      └▶ GROUP ─▶ PARTITION ─┬─ few local keys ─▶ list all keys
+                             └▶ LEAF ─▶ list the keys in the differing leaves
+    differing keys ─┬─ read only ──▶ count
+                    ├─ repair ─────▶ merge immediately, in both directions
+                    └─ background ─▶ pause ─▶ compare again ─▶ merge
 
-Keys are listed in pages, of several partitions at a time. Questions carry everything needed to
-answer them, so one that got lost is simply asked again; after three losses, or when the peer cannot
-be reached any more, the comparison ends as `interrupted` and the next one starts from the root.
+Keys are listed in pages, for several partitions at a time. Requests are self-contained, so a lost
+request is simply resent. After three attempts, or if the peer becomes unreachable, the exchange
+ends as `interrupted`, and the next exchange starts again from the root.
 
-The pause of a background comparison is longer than any write takes, so keys that differed only
-because a write had reached one side first are equal by then.
+The pause in a background exchange is longer than any write can take, so keys that differed only
+because of a write in flight are equal by the second comparison.
 """
 
 from __future__ import annotations
@@ -58,13 +58,16 @@ BUILDING_RETRY_S = 0.2
 BUILDING_WAIT_MAX_S = 600.0
 BRANCHES_PER_QUERY = 8
 SPARSE_KEYS_MAX = 32
-"""With so few keys in a partition, listing them costs less than its 64 leaf hashes."""
+"""Up to this many keys, listing a partition costs less than comparing its 64 leaf hashes."""
 PAGES_TOGETHER = 16
 KEYS_PER_EXCHANGE = 256
-"""Many keys in one message, because on a busy node every message waits for its turn."""
+"""Batches are large because every message waits for a turn on a busy node."""
 SUSPECTS_MAX = 20_000
-"""More differing keys than this do not come from writes under way: what a background comparison
-finds after them is exchanged at once."""
+"""The most keys that a background exchange holds back for a second comparison.
+
+Writes in flight cannot explain more differences than this, so further keys are repaired
+immediately.
+"""
 
 _ALL_LEAVES = (1 << LEAVES_PER_PARTITION) - 1
 T = TypeVar("T")
@@ -73,56 +76,59 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 class _EndedEarlyError(Exception):
-    """The comparison cannot go on."""
+    """The exchange cannot continue."""
 
 
 class Comparison:
-    """A comparison this node started. Answers and `on_tick` move it on until it is `finished`."""
+    """An exchange initiated by this node. Replies and ticks advance it until it is `finished`."""
 
     def __init__(self, here: ComparingNode, plan: ComparisonPlan, pair: PairTree) -> None:
         self.id = here.outbox.next_id()
         self.plan = plan
         self.state = CompareState.COMPARING
         self.peer_unproven: frozenset[int] | None = None
-        """Shared partitions for which the peer could not vouch in the end; None before that."""
+        """The shared partitions for which the peer was not authoritative at the end of a repair.
+
+        None until the closing query completes.
+        """
         self.repaired_keys: list[bytes] = []
-        """The first few keys of which a side got something."""
+        """The first few keys that were repaired on either side."""
         self._here = here
         self._storage = here.replica.storage
         self._pair = pair
         self._reason = ""
         self._level = MerkleLevel.ROOT.name.lower()
         self._leaves: set[int] = set()
-        """Those with keys that differed."""
+        """The leaves that contain differing keys."""
         self._differing = self._repaired = self._bytes = 0
         self._suspects: list[bytes] = []
         self._talk = Conversation(here.outbox, here.config.timing.replica_timeout_ms)
         self._talk.begin(self._tell())
 
-    # ------------------------------------------------------------ for the schedule
+    # ------------------------------------------------------------ scheduler interface
 
     @property
     def finished(self) -> bool:
-        """Whether it is over."""
+        """Whether the exchange has ended, successfully or not."""
         return self.state not in (CompareState.COMPARING, CompareState.REPAIRING)
 
     @property
     def succeeded(self) -> bool:
-        """Whether it ran to its end."""
+        """Whether the exchange ran to completion."""
         return self.finished and self.state is not CompareState.INTERRUPTED
 
     @property
     def wake_s(self) -> float:
-        """When `on_tick` has something to do, on the monotonic clock."""
+        """The monotonic time at which `on_tick` is next due."""
         return self._talk.next_s
 
     def on_tick(self, now: Instant) -> None:
-        """Ask the next question, or the last one again."""
+        """Send the next request, or retry the last one, if it is due."""
         if not self.finished:
             self._talk.on_tick(now)
 
     def on_reply(self, message: Any, now: Instant) -> None:
-        """The peer answered. Raises `ProtocolError` if it sent what is no copy."""
+        """Handle a reply from the peer. Raise `ProtocolError` if it contains a malformed record."""
         if self.finished:
             return
         try:
@@ -132,11 +138,11 @@ class Comparison:
             raise
 
     def interrupt(self, reason: str) -> None:
-        """End without a result."""
+        """End the exchange without a result."""
         self.state, self._reason = CompareState.INTERRUPTED, reason
 
     def progress(self, last_success_ms: int | None) -> ComparisonRow:
-        """The row that people see."""
+        """Return the progress of the exchange as a status row."""
         plan, partitions = self.plan, self._pair.partitions
         if plan.partition is not None:
             partitions = (plan.partition,)
@@ -158,7 +164,7 @@ class Comparison:
             last_success_ms=last_success_ms,
         )
 
-    # ------------------------------------------------------------ the way down
+    # ------------------------------------------------------------ tree descent
 
     def _tell(self) -> Story[None]:
         mode, partition = self.plan.mode, self.plan.partition
@@ -179,28 +185,30 @@ class Comparison:
             self.state = differed if self._differing else CompareState.EQUAL
 
     def _compare_all(self) -> Story[None]:
-        """Everything that both nodes own."""
+        """Compare all partitions that the two nodes share."""
         if not (yield from self._find(MerkleLevel.ROOT, ())):
             return
         groups = yield from self._find(MerkleLevel.GROUP, ())
         partitions: list[int] = []
-        for some in _parts(groups, BRANCHES_PER_QUERY):
-            partitions += yield from self._find(MerkleLevel.PARTITION, some)
+        for batch in _parts(groups, BRANCHES_PER_QUERY):
+            partitions += yield from self._find(MerkleLevel.PARTITION, batch)
         yield from self._compare_partitions(partitions)
 
     def _find(self, level: MerkleLevel, parents: Sequence[int]) -> Story[list[int]]:
-        """The children of these parents whose hashes differ."""
+        """Return the children of `parents` whose hashes differ from the peer's."""
         self._level = level.name.lower()
         reply = yield from self._query(level, parents)
         return sorted(set(self._pair.children(level, parents)).intersection(reply.differing))
 
     def _compare_partitions(self, partitions: Sequence[int]) -> Story[None]:
-        """List what is in them; of those with many keys here, only the leaves that differ."""
+        """Compare the keys in these partitions, skipping the equal leaves of dense partitions."""
         leaves = dict.fromkeys(partitions, _ALL_LEAVES)
-        full = [one for one in partitions if self._pair.tree.keys_in((one,)) > SPARSE_KEYS_MAX]
-        for some in _parts(full, BRANCHES_PER_QUERY):
-            leaves.update(dict.fromkeys(some, 0))
-            for child in (yield from self._find(MerkleLevel.LEAF, some)):
+        dense = [
+            index for index in partitions if self._pair.tree.keys_in((index,)) > SPARSE_KEYS_MAX
+        ]
+        for batch in _parts(dense, BRANCHES_PER_QUERY):
+            leaves.update(dict.fromkeys(batch, 0))
+            for child in (yield from self._find(MerkleLevel.LEAF, batch)):
                 partition, leaf = divmod(child, LEAVES_PER_PARTITION)
                 leaves[partition] |= 1 << leaf
         self._level = "keys"
@@ -208,39 +216,39 @@ class Comparison:
         while pages:
             taken = [pages.popleft() for _ in range(min(len(pages), PAGES_TOGETHER))]
             keys_max = KEYS_EXAMINED_MAX // len(taken)
-            questions = [self._page(one, leaves[one], start, keys_max) for one, start in taken]
-            replies = yield from self._ask(questions, MerkleKeysReply)
-            for asked, reply in zip(questions, replies, strict=True):
-                # The answer may reach less far than the question, where the peer has more keys.
-                end = asked.stop if reply.next_key is None else reply.next_key
-                if end is not None and end > asked.start:
-                    pages.appendleft((asked.partition, end))
+            requests = [self._page(index, leaves[index], start, keys_max) for index, start in taken]
+            replies = yield from self._ask(requests, MerkleKeysReply)
+            for request, reply in zip(requests, replies, strict=True):
+                # If the peer has more keys, its reply may cover less than the requested range.
+                end = request.stop if reply.next_key is None else reply.next_key
+                if end is not None and end > request.start:
+                    pages.appendleft((request.partition, end))
             yield from self._take(replies)
 
     def _page(self, partition: int, leaves: int, start: bytes, keys_max: int) -> MerkleKeys:
-        """The question for the next keys in these leaves of a partition."""
-        held: Mapping[bytes, Record] = {}
+        """Build the request for the next page of keys in the given leaves of a partition."""
+        records: Mapping[bytes, Record] = {}
         stop = None
         try:
-            held, stop = list_keys(self._storage, partition, leaves, start, keys_max=keys_max)
+            records, stop = list_keys(self._storage, partition, leaves, start, keys_max=keys_max)
         except CorruptRecordError:
-            pass  # the peer lists what it has, and each of those keys is looked up here
+            pass  # the peer lists its own keys, and each of them is looked up locally
         return MerkleKeys(
             self._here.outbox.next_id(),
             partition,
             leaves,
             start,
             stop,
-            tuple((key, record.digest) for key, record in held.items()),
+            tuple((key, record.digest) for key, record in records.items()),
             0,
             keys_max=keys_max,
             with_copies=self.plan.mode is CompareMode.REPAIR,
         )
 
-    # ------------------------------------------------------------ keys that differ
+    # ------------------------------------------------------------ key repair
 
     def _take(self, replies: Sequence[MerkleKeysReply]) -> Story[None]:
-        """Count the keys that differ, and mend them; in the background, only after a pause."""
+        """Count and repair the differing keys. A background exchange defers them for a recheck."""
         theirs = {key: digest for reply in replies for key, digest in reply.entries}
         differing = self._unequal(theirs)
         partition_of = self._here.ring.map.partition_of
@@ -254,51 +262,53 @@ class Comparison:
         self._differing += len(differing)
         if self.plan.mode is not CompareMode.READ_ONLY:
             changed = self._merge([copy for reply in replies for copy in reply.copies])
-            left = self._unequal({key: theirs[key] for key in differing})
-            yield from self._exchange(left, changed)
+            remaining = self._unequal({key: theirs[key] for key in differing})
+            yield from self._exchange(remaining, changed)
 
     def _unequal(self, theirs: Mapping[bytes, bytes]) -> list[bytes]:
-        """The keys of which the copy here does not have the digest of theirs."""
+        """Return the keys whose local digest differs from the peer's."""
         return [key for key, digest in theirs.items() if self._digest(key) != digest]
 
     def _compare_again(self) -> Story[None]:
-        """Background: mend what differs still after a pause."""
+        """Pause, and then repair the deferred keys that still differ."""
         if self._suspects:
             yield self._talk.now.monotonic_s + self._here.config.repair.recheck_pause_ms / 1000
-        for some in _parts(self._suspects, KEYS_PER_EXCHANGE):
-            entries = tuple((key, self._digest(key)) for key in some)
-            question = MerkleKeys(self._here.outbox.next_id(), -1, 0, b"", None, entries, 0)
-            [reply] = yield from self._ask([question], MerkleKeysReply)
+        for batch in _parts(self._suspects, KEYS_PER_EXCHANGE):
+            entries = tuple((key, self._digest(key)) for key in batch)
+            request = MerkleKeys(self._here.outbox.next_id(), -1, 0, b"", None, entries, 0)
+            [reply] = yield from self._ask([request], MerkleKeysReply)
             differing = self._unequal(dict(reply.entries))
             self._differing += len(differing)
             yield from self._exchange(differing, set())
 
     def _exchange(self, keys: Sequence[bytes], changed: set[bytes]) -> Story[None]:
-        """Bring the copies of these keys together: ours are merged there, and what the peer has
-        more is merged here. `changed`: keys of which a side got something already."""
+        """Merge these keys in both directions between this node and the peer.
+
+        `changed` holds the keys that have already been repaired on either side.
+        """
         waiting, sent = deque(keys), set[bytes]()
         while waiting:
             self.state, self._level = CompareState.REPAIRING, "exchange"
-            parcel = Parcel()
+            batch = Parcel()
             for key in islice(waiting, KEYS_PER_EXCHANGE):
                 record = None if key in sent else self._readable(key)
-                if not parcel.takes(key, record or NO_COPY):
+                if not batch.takes(key, record or NO_COPY):
                     break
-            message = RepairKeys(self._here.outbox.next_id(), tuple(parcel.copies), 0)
+            message = RepairKeys(self._here.outbox.next_id(), tuple(batch.copies), 0)
             [reply] = yield from self._ask([message], RepairKeysReply)
             if reply.state == MerkleState.REFUSED:
                 raise _EndedEarlyError(f"{self.plan.peer} is not accepting writes")
-            asked = [waiting.popleft() for _ in parcel.copies]
-            sent.update(asked)
+            batch_keys = [waiting.popleft() for _ in batch.copies]
+            sent.update(batch_keys)
             waiting.extend(key for key in reply.deferred if key in sent)
-            changed.update(key for at, key in enumerate(asked) if at in reply.changed)
-            changed |= self._merge([one for one in reply.copies if one[0] in sent and one[1]])
+            changed.update(key for index, key in enumerate(batch_keys) if index in reply.changed)
+            changed |= self._merge([copy for copy in reply.copies if copy[0] in sent and copy[1]])
         self._repaired += len(changed)
         if len(self.repaired_keys) < KEYS_NAMED_MAX:
             self.repaired_keys += sorted(changed)
 
     def _merge(self, copies: Sequence[SentCopy]) -> set[bytes]:
-        """Take the peer's copies; returns the keys of which that changed ours."""
+        """Merge the peer's records, and return the keys whose local record changed."""
         if copies and not self._storage.accepts_writes():
             raise _EndedEarlyError(f"{self._here.ring.name} is not accepting writes")
         return merge_copies(self._here.replica, self._here.ring.map, copies)
@@ -310,10 +320,10 @@ class Comparison:
         record = self._readable(key)
         return b"" if record is None else record.digest
 
-    # ------------------------------------------------------------ questions
+    # ------------------------------------------------------------ requests
 
     def _close(self) -> Story[None]:
-        """Ask what the peer may lack itself, and take over its account of what was forgotten."""
+        """Fetch the partitions for which the peer is not authoritative, and its reap watermark."""
         reply = yield from self._query(MerkleLevel.ROOT, (), closing=True)
         self.peer_unproven = frozenset(reply.unproven)
         note_reaped(self._storage, reply.reaped_through_ms)
@@ -321,56 +331,59 @@ class Comparison:
     def _query(
         self, level: MerkleLevel, parents: Sequence[int], *, closing: bool = False
     ) -> Story[MerkleReply]:
-        """Ask about hashes, as soon as both trees are built."""
+        """Compare one level of hashes with the peer, waiting until both trees are built."""
         until_s = self._talk.now.monotonic_s + BUILDING_WAIT_MAX_S
         while self._talk.now.monotonic_s < until_s:
-            whose = self._here.ring.name
+            building_node = self._here.ring.name
             if self._pair.ready:
-                whose, hashes = self.plan.peer, self._pair.hashes(level, parents)
+                building_node, hashes = self.plan.peer, self._pair.hashes(level, parents)
                 message_id = self._here.outbox.next_id()
                 query = MerkleQuery(message_id, level, tuple(parents), hashes, 0, closing)
                 [reply] = yield from self._ask([query], MerkleReply)
                 if reply.state == MerkleState.READY:
                     self._reason = ""
                     return reply
-            self._reason = f"{whose} is still building its Merkle tree"
+            self._reason = f"{building_node} is still building its Merkle tree"
             yield self._talk.now.monotonic_s + BUILDING_RETRY_S
         raise _EndedEarlyError(self._reason)
 
     def _ask(self, questions: Sequence[Q], expected: type[A]) -> Story[list[A]]:
-        """The peer's answers, in this order; a question that got lost is asked again."""
-        peer, rate, talk = self.plan.peer, self._here.rate, self._talk
-        answers: dict[int, A] = {}
+        """Send rate-limited requests, retrying lost ones, and return the responses in order."""
+        peer, rate, runner = self.plan.peer, self._here.rate, self._talk
+        responses: dict[int, A] = {}
         for _ in range(ATTEMPTS_MAX):
-            while talk.now.monotonic_s < rate.free_s:
+            while runner.now.monotonic_s < rate.free_s:
                 yield rate.free_s
             if not self._here.liveness.can_reach(peer):
                 raise _EndedEarlyError(f"{peer} is unreachable")
-            asked_s = talk.now.monotonic_s
-            deadline_ms = talk.now.wall_ms + self._here.config.timing.replica_timeout_ms
-            asked: list[Q] = [
-                msgspec.structs.replace(one, deadline_ms=deadline_ms)
-                for one in questions
-                if one.id not in answers
+            sent_s = runner.now.monotonic_s
+            deadline_ms = runner.now.wall_ms + self._here.config.timing.replica_timeout_ms
+            pending: list[Q] = [
+                msgspec.structs.replace(message, deadline_ms=deadline_ms)
+                for message in questions
+                if message.id not in responses
             ]
-            for question in asked:
-                self._here.outbox.send(peer, question)
-            came: Mapping[Awaited, A] = yield from talk.wait_for(
-                {(peer, one.id) for one in asked}, expected
+            for request in pending:
+                self._here.outbox.send(peer, request)
+            received: Mapping[Awaited, A] = yield from runner.wait_for(
+                {(peer, message.id) for message in pending}, expected
             )
-            answers.update({message_id: answer for (_, message_id), answer in came.items()})
-            size_bytes = sum([len(_encode(one)) for one in (*asked, *came.values())])
+            responses.update(
+                {message_id: response for (_, message_id), response in received.items()}
+            )
+            size_bytes = sum([len(_encode(message)) for message in (*pending, *received.values())])
             self._bytes += size_bytes
             rate.spend(
-                talk.now.monotonic_s,
-                keys=max(sum(map(_keys_in, asked)), sum(map(_keys_in, came.values()))),
+                runner.now.monotonic_s,
+                keys=max(sum(map(_keys_in, pending)), sum(map(_keys_in, received.values()))),
                 size_bytes=size_bytes,
-                waited_s=talk.now.monotonic_s - asked_s,
+                waited_s=runner.now.monotonic_s - sent_s,
             )
-            if len(answers) == len(questions):
-                return [answers[one.id] for one in questions]
-            # Until the last answer comes, keys of these copies may be deleted and forgotten.
-            answers = {number: _without_copies(one) for number, one in answers.items()}
+            if len(responses) == len(questions):
+                return [responses[message.id] for message in questions]
+            # Discard the received records, because their keys could be deleted and reaped before
+            # the last response arrives.
+            responses = {number: _without_copies(message) for number, message in responses.items()}
         raise _EndedEarlyError(f"{peer} is not responding")
 
 
@@ -381,8 +394,8 @@ def _without_copies(answer: A) -> A:
 
 
 def _parts(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
-    """So many at a time."""
-    return (items[at : at + size] for at in range(0, len(items), size))
+    """Split `items` into consecutive slices of at most `size` items."""
+    return (items[start : start + size] for start in range(0, len(items), size))
 
 
 def _keys_in(message: object) -> int:

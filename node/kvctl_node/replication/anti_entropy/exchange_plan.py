@@ -1,10 +1,12 @@
-"""What a comparison of two nodes is to do, with what, and how fast.
+"""The parameters, states and rate limit of an anti-entropy exchange.
 
-Repair has a rate, in keys and bytes per second, so that it never crowds out clients. A step is
-charged after it was done, by the limit that it is nearer to: it delays the start of the next step.
+Repair is limited in keys and bytes per second so that it never crowds out client requests. Each
+step is charged after it completes, against whichever limit is tighter, and the charge delays the
+next step.
 
-How much a machine can do besides is not known beforehand. But a busy peer answers late. So there is
-a pause after each answer, as long as that took: whoever has much to do is asked less often.
+A host's spare capacity is not known in advance, but a busy peer responds slowly. Each response is
+therefore followed by a pause as long as the response took, which applies backpressure in proportion
+to the peer's load.
 """
 
 from __future__ import annotations
@@ -20,27 +22,27 @@ from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.topology.active import RingInForce
 
 BURST_S = 0.05
-"""Maximum unused time that is saved, so that small steps can follow each other at once."""
+"""The most unused budget that can accumulate, so that small steps can run back to back."""
 
 
 class RepairRate:
-    """One budget for all comparisons of a node."""
+    """The rate limiter shared by all exchanges of a node."""
 
     def __init__(self, *, keys_per_s: int, bytes_per_s: int) -> None:
         self._seconds_per_key = 1 / keys_per_s
         self._seconds_per_byte = 1 / bytes_per_s
         self.free_s = 0.0
-        """When the next step may begin, on the monotonic clock."""
+        """The monotonic time at which the next step may start."""
 
     def spend(self, now_s: float, *, keys: int, size_bytes: int, waited_s: float) -> None:
-        """Account for a step just made, whose answer took this long."""
+        """Charge for a completed step whose response took `waited_s` to arrive."""
         cost_s = max(keys * self._seconds_per_key, size_bytes * self._seconds_per_byte)
         self.free_s = max(self.free_s, now_s - BURST_S) + cost_s
         self.free_s = max(self.free_s, now_s + waited_s)
 
 
 class CompareMode(Enum):
-    """What becomes of the keys that differ."""
+    """What an exchange does with the keys that differ."""
 
     READ_ONLY = "compare"
     REPAIR = "repair"
@@ -48,7 +50,7 @@ class CompareMode(Enum):
 
 
 class CompareState(Enum):
-    """How far a comparison is; the last four are final."""
+    """The state of an exchange. The last four states are final."""
 
     COMPARING = "comparing"
     REPAIRING = "repairing"
@@ -59,18 +61,18 @@ class CompareState(Enum):
 
 
 class ComparisonPlan(msgspec.Struct, frozen=True):
-    """With whom to compare what, and why."""
+    """The peer, mode, trigger and scope of an exchange."""
 
     peer: str
     mode: CompareMode
     trigger: str
-    """`background`, `command`, or why partitions fill (`Filling.trigger`)."""
+    """The cause: `background`, `command`, or a value of `BootstrapTracker.trigger`."""
     partition: int | None = None
-    """The only partition to compare, None for all that are shared."""
+    """The only partition to compare, or None for all shared partitions."""
 
 
 class ComparingNode(msgspec.Struct, frozen=True):
-    """What all comparisons of a node use."""
+    """The node components that all exchanges use."""
 
     config: ClusterConfig
     ring: RingInForce

@@ -1,7 +1,7 @@
-"""What a node holds in some Merkle leaves of a partition: the last step of a comparison.
+"""Listing of the keys in selected Merkle leaves, the last step of a tree comparison.
 
-Leaves are spread over a partition by hash while storage is sorted by key, so a listing reads the
-partition in order, a bounded number of keys at a time, and keeps those of the leaves asked for.
+Keys are assigned to leaves by hash, but storage is sorted by key. A listing therefore scans the
+partition in order, a bounded number of keys at a time, and keeps the keys in the requested leaves.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from kvctl_node.ports import Position, Record, StorageEngine
 from kvctl_node.ring.partitioner import leaf_of
 
 KEYS_EXAMINED_MAX = 512
-"""Keys read at once."""
+"""The most keys that one listing scans."""
 LISTING_BYTES_MAX = 4 * 1024 * 1024
-"""Content read at once, at most, after its first record."""
+"""The most content that one listing reads, although it always reads at least one record."""
 
 
 def list_keys(
@@ -24,21 +24,21 @@ def list_keys(
     *,
     keys_max: int = KEYS_EXAMINED_MAX,
 ) -> tuple[dict[bytes, Record], bytes | None]:
-    """What is held of the keys start <= key < stop in the leaves of the bit mask, in their order.
+    """Return the records with start <= key < stop in the leaves of the bit mask `leaves`.
 
-    The second part is the key before which that is complete: `stop`, or one before it; None: all of
-    the partition. Raises `CorruptRecordError`.
+    The second result is the exclusive end of the range that was covered: `stop`, an earlier key, or
+    None for the end of the partition. Raise `CorruptRecordError` if a record is unreadable.
     """
-    # Several partitions may be listed in a turn: they share the bytes as they share the keys.
+    # Partitions listed in the same turn split the byte budget in the same ratio as the key budget.
     bytes_max = LISTING_BYTES_MAX * keys_max // KEYS_EXAMINED_MAX
     page = storage.scan(
         Position(partition, start), partition + 1, limit=keys_max, bytes_max=bytes_max
     )
     if page.next is not None and (stop is None or page.next.key < stop):
         stop = page.next.key
-    held = {
+    records = {
         key: record
         for _, key, record in page.entries
         if (stop is None or key < stop) and leaves >> leaf_of(key) & 1
     }
-    return held, stop
+    return records, stop

@@ -1,4 +1,4 @@
-"""Copies that go in one message of a repair: as many as fit."""
+"""Size-limited batches of records for repair messages."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ from kvctl_node.ports import Record
 from kvctl_node.protocol.repair_messages import SentCopy
 
 REPAIR_BYTES_MAX = 1024 * 1024
-"""Content in one repair message, at most, after its first copy."""
+"""The most content in one repair message, although a message always fits at least one record."""
 
 
 class Parcel:
-    """Copies that go in one message."""
+    """The records for one repair message."""
 
     def __init__(self) -> None:
         self.copies: list[SentCopy] = []
         self._size_bytes = 0
 
     def takes(self, key: bytes, record: Record) -> bool:
-        """Add a copy; False if there is no room for it."""
+        """Add a record if it fits, and return whether it did."""
         size_bytes = self._size_bytes + len(record.content)
         if self.copies and size_bytes > REPAIR_BYTES_MAX:
             return False

@@ -1,7 +1,7 @@
-"""The answering side of anti-entropy.
+"""The responding side of an anti-entropy exchange.
 
-It keeps no state: every question contains all that is needed to answer it. A lost question is asked
-again, which is safe because a repair is a merge, and merging twice changes nothing.
+The responder is stateless because every request is self-contained. Resending a lost request is
+safe, since a repair is a merge and merging is idempotent.
 """
 
 from __future__ import annotations
@@ -34,17 +34,17 @@ from kvctl_node.replication.replica.reap_watermark import reaped_through_ms
 from kvctl_node.topology.active import RingInForce
 
 SMALL_COPY_BYTES = 2048
-"""Copies up to this size are sent along with their digests: there are few in one answer."""
+"""Records up to this size are sent along with their digests. One response holds only a few."""
 
 
 class AntiEntropyAnswers(msgspec.Struct, frozen=True):
-    """Answers the questions of other nodes' comparisons."""
+    """The handlers for requests from exchanges that other nodes initiated."""
 
     ring: RingInForce
     replica: Replica
     outbox: Outbox
     pair_with: Callable[[str], PairTree]
-    """The tree shared with a peer."""
+    """A function that returns the tree shared with a peer."""
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {
@@ -54,7 +54,7 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
         }
 
     def on_merkle_query(self, sender: str, message: MerkleQuery, now: Instant) -> None:
-        """Say which hashes differ from the asker's. Raises `ProtocolError`."""
+        """Reply with the hashes that differ from the sender's. Raise `ProtocolError` if invalid."""
         pair = self.pair_with(sender)
         if not pair.ready:
             self.outbox.send(sender, MerkleReply(message.id, MerkleState.BUILDING))
@@ -64,26 +64,26 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
         except ValueError as error:
             raise ProtocolError(f"invalid Merkle tree level {message.level}") from error
         if message.closing:
-            unproven = tuple(sorted(self._unproven_of(pair)))
+            unverified = tuple(sorted(self._unproven_of(pair)))
             reaped_ms = reaped_through_ms(self.replica.storage)
-            reply = MerkleReply(message.id, MerkleState.READY, (), unproven, reaped_ms)
+            reply = MerkleReply(message.id, MerkleState.READY, (), unverified, reaped_ms)
             self.outbox.send(sender, reply)
             return
         if len(message.hashes) != HASH_BYTES * len(pair.children(level, message.parents)):
             raise ProtocolError("the number of hashes does not match the shared Merkle tree")
         differing = pair.differing(level, message.parents, message.hashes)
         if level is MerkleLevel.PARTITION:
-            # What this node cannot read it repairs as the asker, key by key.
-            differing = [one for one in differing if one not in pair.damaged]
+            # This node repairs its corrupt partitions key by key, in exchanges that it initiates.
+            differing = [partition for partition in differing if partition not in pair.damaged]
         self.outbox.send(sender, MerkleReply(message.id, MerkleState.READY, tuple(differing)))
 
     def _unproven_of(self, pair: PairTree) -> set[int]:
-        """Shared partitions of which this node may lack something, or cannot read something."""
+        """Return the shared partitions in which this node may have missing or corrupt data."""
         return {*pair.damaged, *self.replica.partitions_in_doubt().intersection(pair.partitions)}
 
     def on_merkle_keys(self, sender: str, message: MerkleKeys, now: Instant) -> None:
-        """Say which keys differ: those listed, and those of the page the asker does not have."""
-        if message.sparse:  # kvctl 0.2.0 asks for many partitions at once, or else one by one
+        """Reply with the keys whose digests differ, including keys that the sender lacks."""
+        if message.sparse:  # kvctl 0.2.0 falls back to one partition per request
             reply = MerkleKeysReply(message.id, (), None, message.sparse)
             self.outbox.send(sender, reply)
             return
@@ -111,8 +111,10 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
         self.outbox.send(sender, reply)
 
     def _page(self, message: MerkleKeys) -> tuple[dict[bytes, Record], bytes | None]:
-        """What is here of the leaves asked for, and before which key; of damaged ones only what the
-        asker has, too."""
+        """Return the local records in the requested leaves, and the end of the range covered.
+
+        If the partition is corrupt, return only the keys that the sender listed.
+        """
         partition, leaves, start = message.partition, message.leaves, message.start
         storage, merkle = self.replica.storage, self.replica.merkle
         try:
@@ -121,7 +123,7 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
             )
         except CorruptRecordError:
             if partition not in merkle.damaged:
-                merkle.on_lost(partition)  # the closing answer has to know
+                merkle.on_lost(partition)  # the closing reply must report this
             return self._copies_of(key for key, _ in message.entries), message.stop
 
     def _copies_of(self, keys: Iterable[bytes]) -> dict[bytes, Record]:
@@ -130,26 +132,26 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
         return {key: record for key, record in records if record is not None}
 
     def on_repair_keys(self, sender: str, message: RepairKeys, now: Instant) -> None:
-        """Merge what came, durably with this turn, and answer with what the asker lacks."""
+        """Merge the received records durably, and reply with the versions that the sender lacks."""
         if not self.replica.storage.accepts_writes():
             self.outbox.send(sender, RepairKeysReply(message.id, MerkleState.REFUSED))
             return
         ring = self.ring.map
-        changed = merge_copies(self.replica, ring, [one for one in message.copies if one[1]])
-        parcel, deferred = Parcel(), []
+        changed = merge_copies(self.replica, ring, [copy for copy in message.copies if copy[1]])
+        batch, deferred = Parcel(), []
         for key, content, _ in message.copies:
             record = self.replica.readable(ring.partition_of(key), key)
             if record is None or record.content == content:
                 continue
-            if not parcel.takes(key, record):
+            if not batch.takes(key, record):
                 deferred.append(key)
-        places = range(len(message.copies))
+        indices = range(len(message.copies))
         reply = RepairKeysReply(
             message.id,
             MerkleState.READY,
-            tuple(parcel.copies),
+            tuple(batch.copies),
             tuple(deferred),
-            tuple(at for at in places if message.copies[at][0] in changed),
-            unproven=tuple(places),  # kvctl 0.2.0 then asks all owners of what it doubts
+            tuple(index for index in indices if message.copies[index][0] in changed),
+            unproven=tuple(indices),  # makes kvctl 0.2.0 verify these keys with every replica
         )
         self.outbox.send(sender, reply)

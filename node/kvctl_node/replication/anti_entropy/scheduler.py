@@ -1,17 +1,22 @@
-"""Anti-entropy: when this node compares itself with which other, and why.
+"""The anti-entropy scheduler, which decides when to run an exchange and with which peer.
 
-* **background**: every pair now and then, and soon after a peer was reachable again. The node
-  whose name comes first asks. Only what differs twice, with a pause between, is repaired.
-* **command**: an operator asked; differences are merged both ways at once.
-* **rebuild**, **move**, **doubt**: this node may lack something (`filling`). The owners take turns.
+Exchanges have these triggers:
 
-A comparison that is more urgent takes the place of one in the background.
+* **background**: periodically for every pair of nodes, and soon after a peer becomes reachable
+  again. The node whose name sorts first initiates. A key is repaired only if it still differs after
+  a pause.
+* **command**: an operator requested the exchange. Differences are merged immediately in both
+  directions.
+* **rebuild**, **move**, **doubt**: this node may be missing data (see `bootstrap.rebuild`), and
+  streams it from one replica at a time.
 
-It also builds the Merkle tree, a slice at a time, on start and again now and then.
+A more urgent exchange preempts a background exchange.
 
-Hints and read repair bring most replicas together within seconds. Anti-entropy is for what they
-miss: lost disks, dropped hints, keys that nobody reads. Source: DeCandia et al., "Dynamo", SOSP
-2007, section 4.7.
+The scheduler also builds the Merkle tree in slices, at startup and periodically afterward.
+
+Hinted handoff and read repair bring most replicas back in sync within seconds. Anti-entropy covers
+what they miss: lost disks, dropped hints, and keys that are never read. Source: DeCandia et al.,
+"Dynamo", SOSP 2007, section 4.7.
 """
 
 from __future__ import annotations
@@ -42,16 +47,16 @@ from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.topology.active import RingInForce
 
 LOOK_AROUND_S = 0.5
-"""How often peers are looked at when nothing else is due."""
+"""How often the scheduler checks for exchanges to start when nothing else is due."""
 SLICE_KEYS = 128
 SLICE_INTERVAL_S = 0.005
-"""A slice of the tree's build costs about a millisecond and leaves the loop four."""
+"""A slice of the tree build takes about 1 ms, which leaves 4 ms for the event loop."""
 AFTER_RETURN_S = 5.0
-"""Pause before a comparison with a peer that has returned, so that hints are delivered first."""
+"""The delay before an exchange with a peer that has returned, so that hints arrive first."""
 AGAIN_S = 1.0
-"""Pause before a peer is compared with again that could not tell everything."""
+"""The delay before streaming again from a peer that could not supply everything."""
 RESULTS_KEPT_MAX = 256
-"""Finished comparisons that `repair_status` still finds."""
+"""The number of finished exchanges that `repair_status` can still report."""
 _TOLD = (
     "trigger",
     "state",
@@ -62,11 +67,11 @@ _TOLD = (
     "bytes",
     "full_copy_bytes",
 )
-"""What an event says of a comparison."""
+"""The fields of a status row that are copied into the `merkle_round` event."""
 
 
 class AntiEntropy:
-    """All comparisons of one node."""
+    """The scheduler for all anti-entropy exchanges of one node."""
 
     def __init__(
         self,
@@ -94,14 +99,14 @@ class AntiEntropy:
         self._answers = AntiEntropyAnswers(ring, replica, outbox, self.pair_with)
         self._pairs: dict[str, PairTree] = {}
         self._running: dict[str, Comparison] = {}
-        """Peer → the comparison under way with it."""
+        """The running exchange with each peer."""
         self._results: dict[int, ComparisonRow] = {}
-        """Session → its last row, oldest first."""
+        """The final status of each finished exchange by session ID, oldest first."""
         self._last_success_ms: dict[str, int] = {}
         self._due_s: dict[str, float] = {}
-        """Peer → when the next comparison in the background is due; only reachable ones."""
+        """When the next background exchange with each reachable peer is due."""
         self._again_s: dict[str, float] = {}
-        """Peer → when it may be asked again for what this node lacks."""
+        """The earliest time at which each peer may be used as a streaming source again."""
         self._next_slice_s = 0.0
         self._look_s = 0.0
         self._read_all_s = 0.0
@@ -115,17 +120,17 @@ class AntiEntropy:
         }
 
     def pair_with(self, peer: str) -> PairTree:
-        """This node's tree over what it shares with the peer."""
+        """Return this node's tree over the partitions that it shares with `peer`."""
         pair = self._pairs.get(peer)
         if pair is None:
             pair = PairTree(self._tree, shared_partitions(self._ring.held, self._ring.name, peer))
             self._pairs[peer] = pair
         return pair
 
-    # ------------------------------------------------------------ time
+    # ------------------------------------------------------------ scheduling
 
     def start(self, now: Instant) -> None:
-        """Begin to build the tree; once, before the first tick."""
+        """Start building the Merkle tree. Call this once, before the first tick."""
         self._read_all(now)
 
     def _read_all(self, now: Instant) -> None:
@@ -133,7 +138,7 @@ class AntiEntropy:
         self._tree.read_again(0, self._tree.partitions)
 
     def on_new_ring(self, now: Instant) -> None:
-        """What is shared with whom has changed: begin again."""
+        """Interrupt all exchanges and drop the pair trees, because the shared ranges changed."""
         for peer in list(self._running):
             self._interrupt(peer, "the ring changed", now)
         self._pairs.clear()
@@ -141,25 +146,25 @@ class AntiEntropy:
         self._look_s = 0.0
 
     def next_s(self) -> float:
-        """When there is something to do, on the monotonic clock."""
+        """Return the monotonic time at which `on_tick` is next due."""
         next_s = self._look_s
         if self._tree.building:
             next_s = min(next_s, self._next_slice_s)
-        for comparison in self._running.values():
-            next_s = min(next_s, comparison.wake_s)
+        for exchange in self._running.values():
+            next_s = min(next_s, exchange.wake_s)
         return next_s
 
     def on_tick(self, now: Instant) -> None:
-        """Build on, move comparisons on, and start those that are due."""
+        """Continue the tree build, advance running exchanges, and start any that are due."""
         if self.filling.on_tick():
             self._look_s = 0.0
         if now.monotonic_s < self.next_s():
             return
         if self._tree.building and now.monotonic_s >= self._next_slice_s:
             self._build(now)
-        for comparison in list(self._running.values()):
-            comparison.on_tick(now)
-            self._settle(comparison, now)
+        for exchange in list(self._running.values()):
+            exchange.on_tick(now)
+            self._settle(exchange, now)
         if now.monotonic_s >= self._look_s:
             self._look_s = now.monotonic_s + LOOK_AROUND_S
             self._look_around(now)
@@ -180,27 +185,28 @@ class AntiEntropy:
         )
 
     def _look_around(self, now: Instant) -> None:
-        """Start whatever is due with the peers that can be reached.
+        """Start the exchanges that are due with reachable peers.
 
-        Nothing is filled while a table is in quarantine: what it held may be missing once more.
+        Streaming waits while an SSTable is quarantined, because that table's data may yet be
+        discarded.
         """
         self._quarantine.on_look()
         if now.monotonic_s >= self._read_all_s:
             self._read_all(now)
-        is_urgent = any(one.plan.trigger != "background" for one in self._running.values())
+        is_urgent = any(item.plan.trigger != "background" for item in self._running.values())
         if self.filling.trigger and not self._quarantine.tables and not is_urgent:
             peer = self.filling.next_peer(self._askable(now))
             if peer:
                 self._begin(ComparisonPlan(peer, CompareMode.REPAIR, self.filling.trigger), now)
-        # The longest overdue first: one runs at a time in the background, and all get their turn.
-        for peer in sorted(self._ring.peers(), key=lambda one: self._due_s.get(one, 0.0)):
+        # Only one background exchange runs at a time, so start with the most overdue peer.
+        for peer in sorted(self._ring.peers(), key=lambda item: self._due_s.get(item, 0.0)):
             if self._liveness.can_reach(peer):
                 self._consider_background(peer, now)
             else:
                 self._due_s.pop(peer, None)
 
     def _askable(self, now: Instant) -> list[str]:
-        """Peers that may be asked now for what this node lacks."""
+        """Return the peers that this node may stream from now."""
         return [
             peer
             for peer in self._ring.peers()
@@ -212,10 +218,10 @@ class AntiEntropy:
         if not interval_s or peer < self._ring.name or not self.pair_with(peer).partitions:
             return
         if self._ring.moving:
-            return  # whoever gains something fetches it, and once is enough
+            return  # incoming replicas are already streaming the data
         due_s = self._due_s.get(peer)
         if due_s is None:
-            # Spread, so that a whole cluster that comes back does not compare all at once.
+            # Stagger the exchanges, so that they do not all start together after a cluster restart.
             delay_s = AFTER_RETURN_S * (1 + self._turn_of(peer))
             self._due_s[peer] = now.monotonic_s + min(delay_s, interval_s)
         elif now.monotonic_s >= due_s and not self._running:
@@ -223,29 +229,33 @@ class AntiEntropy:
             self._begin(ComparisonPlan(peer, CompareMode.BACKGROUND, "background"), now)
 
     def _turn_of(self, peer: str) -> float:
-        """From 0 to 1: when it is a returned peer's turn.
+        """Return a fraction from 0 to 1 that orders the exchange with a returning peer.
 
-        The nodes of a data center begin with different ones of another. All of them with the same
-        one would bring it the same keys.
+        The nodes of one data center each start with a different node of another. If they all
+        started with the same node, they would all send it the same keys.
         """
-        centers = self._ring.centers
-        there, here = (
-            [one for one in self._ring.map.members if centers.get(one) == centers.get(name)]
+        dc_by_node = self._ring.centers
+        peer_dc_nodes, local_dc_nodes = (
+            [
+                node
+                for node in self._ring.map.members
+                if dc_by_node.get(node) == dc_by_node.get(name)
+            ]
             for name in (peer, self._ring.name)
         )
-        ahead = there.index(peer) - sum(one < self._ring.name for one in here)
-        return (ahead % len(there) + self._rng.random()) / len(there)
+        offset = peer_dc_nodes.index(peer) - sum(node < self._ring.name for node in local_dc_nodes)
+        return (offset % len(peer_dc_nodes) + self._rng.random()) / len(peer_dc_nodes)
 
-    # ------------------------------------------------------------ comparisons
+    # ------------------------------------------------------------ exchanges
 
     def _begin(self, plan: ComparisonPlan, now: Instant) -> int:
-        """Start a comparison in place of any other with this peer; returns its session."""
+        """Start an exchange, preempting any other with the same peer. Return its session ID."""
         self._interrupt(plan.peer, "preempted by a higher-priority repair", now)
-        comparison = Comparison(self._here, plan, self.pair_with(plan.peer))
-        self._running[plan.peer] = comparison
-        comparison.on_tick(now)
-        self._settle(comparison, now)
-        return comparison.id
+        exchange = Comparison(self._here, plan, self.pair_with(plan.peer))
+        self._running[plan.peer] = exchange
+        exchange.on_tick(now)
+        self._settle(exchange, now)
+        return exchange.id
 
     def _interrupt(self, peer: str, reason: str, now: Instant) -> None:
         running = self._running.get(peer)
@@ -256,24 +266,27 @@ class AntiEntropy:
     def on_reply(
         self, sender: str, message: MerkleReply | MerkleKeysReply | RepairKeysReply, now: Instant
     ) -> None:
-        """An answer to one of this node's questions."""
-        comparison = self._running.get(sender)
-        if comparison is not None:
+        """Pass a reply to the running exchange with its sender."""
+        exchange = self._running.get(sender)
+        if exchange is not None:
             try:
-                comparison.on_reply(message, now)
+                exchange.on_reply(message, now)
             finally:
-                self._settle(comparison, now)
+                self._settle(exchange, now)
 
     def _settle(self, comparison: Comparison, now: Instant) -> None:
-        """Take note of what a comparison came to, once it is finished."""
+        """Record and log the result of an exchange if it has finished."""
         if not comparison.finished:
             return
-        peer, fills = comparison.plan.peer, comparison.plan.trigger not in ("background", "command")
+        peer, is_streaming = (
+            comparison.plan.peer,
+            comparison.plan.trigger not in ("background", "command"),
+        )
         del self._running[peer]
-        if fills or not comparison.succeeded:
+        if is_streaming or not comparison.succeeded:
             self._again_s[peer] = now.monotonic_s + AGAIN_S
-        if fills:
-            self._look_s = 0.0  # the next owner can be compared with at once
+        if is_streaming:
+            self._look_s = 0.0  # streaming from the next replica can start immediately
         if comparison.succeeded:
             self._last_success_ms[peer] = now.wall_ms
         if comparison.peer_unproven is not None and not self._quarantine.tables:
@@ -282,15 +295,17 @@ class AntiEntropy:
         self._results[comparison.id] = row
         if len(self._results) > RESULTS_KEPT_MAX:
             del self._results[next(iter(self._results))]
-        self._outbox.record("merkle_round", peer=peer, **{one: getattr(row, one) for one in _TOLD})
+        self._outbox.record(
+            "merkle_round", peer=peer, **{field: getattr(row, field) for field in _TOLD}
+        )
         if row.keys_repaired:
             keys = names_of(comparison.repaired_keys)
             self._outbox.record("keys_repaired", peer=peer, count=row.keys_repaired, keys=keys)
 
-    # ------------------------------------------------------------ for people
+    # ------------------------------------------------------------ status and commands
 
     def fill_in(self, snapshot: NodeSnapshot) -> None:
-        """Say in a snapshot of the node how far its data can be trusted."""
+        """Add the rebuild, verification and quarantine state to a node snapshot."""
         snapshot.rebuilding = self.filling.loss
         snapshot.unproven_partitions = len(self._replica.unproven)
         snapshot.unproven = tuple(self._replica.unproven)
@@ -298,10 +313,10 @@ class AntiEntropy:
         snapshot.quarantine_kept = self._quarantine.kept_because
 
     def rows(self, sessions: Sequence[int] | None) -> tuple[ComparisonRow, ...]:
-        """How far these comparisons have come; None: the last one with each peer."""
+        """Return the status of these sessions, or of the latest with each peer if None."""
         running = {
-            one.id: one.progress(self._last_success_ms.get(peer))
-            for peer, one in self._running.items()
+            exchange.id: exchange.progress(self._last_success_ms.get(peer))
+            for peer, exchange in self._running.items()
         }
         known = self._results | running
         if sessions is None:
@@ -312,16 +327,17 @@ class AntiEntropy:
     def command(
         self, peer: str, mode: CompareMode, now: Instant, partition: int | None = None
     ) -> int:
-        """Start a comparison by command, unless the same is under way; returns its session."""
+        """Start an exchange for an operator, or reuse an identical one. Return its session ID."""
         running = self._running.get(peer)
         if running is not None and (running.plan.mode, running.plan.partition) == (mode, partition):
             return running.id
         return self._begin(ComparisonPlan(peer, mode, "command", partition), now)
 
     def check_invariants(self) -> None:
-        """Assert that at most one comparison runs with each peer, and none that is over."""
+        """Assert that each peer has at most one running exchange, and that none has finished."""
         assert all(
-            peer == one.plan.peer and not one.finished for peer, one in self._running.items()
+            peer == exchange.plan.peer and not exchange.finished
+            for peer, exchange in self._running.items()
         )
         self.filling.check_invariants()
         self._replica.doubted.check_invariants()

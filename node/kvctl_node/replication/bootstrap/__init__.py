@@ -1,13 +1,14 @@
-"""What a node holds of a partition is *whole*, or it is *filling*.
+"""Bootstrap and rebuild: catching up on ranges in which this node may be missing data.
 
-While it fills, acknowledged writes may be missing here: the node takes and sends copies, but a
-missing key does not prove that none exists, and what it holds counts toward no R. Such a partition
-is `unproven` to the node and its peers. After a loss, people are told that the node is rebuilding.
+A node bootstraps a range that it gains, and rebuilds a range after losing data. Until it has caught
+up, it may lack acknowledged writes. It still accepts and sends records, but it is not
+authoritative: a missing key does not prove that the key is absent, and its responses do not count
+toward R. Status output and peer messages call such a partition `unproven`.
 
-* `filling`: why partitions fill, and when they are whole again.
-* `quarantine`: a damaged table of the storage engine, until its partitions can be filled.
-* `disk_screening`: what an old copy of a disk still holds of keys that were deleted and forgotten
-  since.
+* `rebuild`: tracks which partitions need streaming and when they have caught up.
+* `progress`: reports this node's progress on a membership change.
+* `quarantine`: holds a corrupt SSTable until its partitions can be rebuilt.
+* `stale_disk_scrub`: removes keys from a restored disk that have since been deleted and reaped.
 
-`replication/replica/unverified_keys` lists single records that replaced damaged ones.
+`replica.unverified_keys` tracks individual records that replaced corrupt ones.
 """

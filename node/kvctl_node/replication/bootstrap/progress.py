@@ -1,4 +1,4 @@
-"""What this node has done for a change of owners, as it reports it to whoever drives the change."""
+"""This node's streaming and decommission progress, as reported to the driver of a change."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kvctl_node.replication.replica.local_replica import Replica
 
 
 class OwnProgress(msgspec.Struct, frozen=True):
-    """Read from the parts that do the work."""
+    """A `ChangeProgress` that reads its values from the components that do the work."""
 
     replica: Replica
     filling: Filling
@@ -24,6 +24,9 @@ class OwnProgress(msgspec.Struct, frozen=True):
 
     @property
     def is_drained(self) -> bool:
-        """The new owners already have what it holds as an old owner; otherwise the reads would not
-        have switched."""
+        """Whether all hints and stray records have been handed off.
+
+        The node's own former ranges need no check: reads switch only after the new replicas have
+        that data.
+        """
         return self.handoff.count == 0 and self.strays.is_clean

@@ -1,24 +1,25 @@
-"""Quarantine: what becomes of a damaged table, from its discovery until it is healed.
+"""Quarantine of corrupt SSTables, from detection until their data is rebuilt.
 
-    damage found ──▶ the engine tells   ──▶ are the co-owners there? ──no──▶ stays, and says so
-                     which partitions        │ yes, for each of them
-                     have holes              ▼
-                                         GIVE UP, in one turn: a new actor epoch, the partitions are
-                                         unproven, and the engine may let go of what it cannot read
-                                             ▼
-                     healed ◀── rebuilt from the co-owners ◀── the engine has done so
-                                (`filling`), authoritative again
+    corruption ──▶ the engine reports  ──▶ enough replicas reachable? ──no──▶ keep and log why
+    detected       the partitions that         │ yes, for every partition
+                   have holes                  ▼
+                                           DISCARD, in one turn: start a new actor epoch, mark
+                                           the partitions for rebuild, and allow the engine to
+                                           drop the unreadable data
+                                               ▼
+               authoritative ◀── rebuilt ◀── the engine has dropped the data
 
-While a table is in quarantine, reads of the keys that it may hold fail, so no wrong answer is
-given. After the table is given up, these keys are *missing*. So from that turn on nothing in their
-partitions is authoritative, until it was compared with the co-owners. The counters of the copies
-are gone, too, so the node mints under a new actor. Sound records of the table stay.
+While a table is quarantined, reads of the keys that it may contain fail instead of returning a
+wrong result. Once the table is discarded, those keys are *missing*, so their partitions are not
+authoritative until they have been rebuilt from the other replicas (see `rebuild`). The counters in
+the lost records are gone too, so the node mints under a new actor. The table's intact records are
+kept.
 
-If too few co-owners can be reached, the partitions cannot be rebuilt. Then the table stays in
-quarantine, and its keys are repaired one by one where possible.
+If too few replicas are reachable, the partitions cannot be rebuilt. The table then stays in
+quarantine, and its keys are repaired individually where possible.
 
-Every step may be cut short by a crash: before the turn's commit nothing has changed; after it the
-partitions are durably unproven, the table is in quarantine still, and all begins again.
+A crash at any step is safe. Before the turn's commit, nothing has changed. After it, the partitions
+are durably marked for rebuild, the table is still quarantined, and the process starts over.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from kvctl_node.topology.active import RingInForce
 
 
 class Quarantine:
-    """Watches the engine's damaged tables, and gives them up when that is safe."""
+    """A monitor that discards corrupt SSTables once their data can be rebuilt."""
 
     def __init__(
         self,
@@ -42,9 +43,9 @@ class Quarantine:
         filling: Filling,
     ) -> None:
         self.tables: frozenset[str] = frozenset()
-        """What is in quarantine now."""
+        """The SSTables currently in quarantine."""
         self.kept_because = ""
-        """Why nothing is given up, "" if nothing is in quarantine or is being given up."""
+        """Why the quarantined tables cannot be discarded, or "" if nothing prevents it."""
         self._ring = ring
         self._replica = replica
         self._liveness = liveness
@@ -52,21 +53,21 @@ class Quarantine:
         self._identity, self._storage = replica.identity, replica.storage
         self._filling = filling
         self._holes = frozenset[int]()
-        """Partitions in which something cannot be read, as far as the tree knows."""
+        """The partitions with unreadable data that have been reported to the Merkle tree."""
         self._given_up: frozenset[int] | None = None
-        """Those that the engine was allowed to let go of; None if nothing is being given up."""
+        """The partitions whose unreadable data the engine may drop, or None if there are none."""
 
     def on_look(self) -> None:
-        """Look what is damaged, and do what can be done."""
+        """Check for corrupt SSTables, and discard them if it is safe."""
         tables = frozenset(self._storage.stats().corrupt_sstables)
-        new, gone = tables - self.tables, self.tables - tables
+        new, replaced = tables - self.tables, self.tables - tables
         self.tables = tables
         if new or not tables:
             self._given_up = None
         if new:
             self._outbox.record("table_quarantined", tables=sorted(new))
-        if gone:
-            self._on_gone(gone)
+        if replaced:
+            self._on_gone(replaced)
         holes = self._storage.holes() if tables else frozenset[int]()
         if holes is None:
             return
@@ -76,12 +77,12 @@ class Quarantine:
             self._consider(holes)
 
     def _read_again(self, partitions: frozenset[int]) -> None:
-        """The tree does not know any more what can be read there."""
+        """Invalidate the Merkle leaves of these partitions, because their readable data changed."""
         for partition in partitions:
             self._replica.merkle.on_lost(partition)
 
     def _on_gone(self, gone: frozenset[str]) -> None:
-        """The engine answers for these again, with what was salvaged and without the rest."""
+        """Restart the rebuild after the engine has replaced these tables with the salvaged data."""
         self.kept_because = ""
         self._outbox.record("table_replaced", tables=sorted(gone))
         self._read_again(self._holes | self._replica.merkle.damaged)
@@ -92,8 +93,8 @@ class Quarantine:
         if owned and self._ring.map.n == 1:
             self._keep("the affected keys have no other replicas")
             return
-        to_fill = owned | (holes & self._ring.gained)
-        missing = self._missing_co_owners(to_fill)
+        to_rebuild = owned | (holes & self._ring.gained)
+        missing = self._missing_co_owners(to_rebuild)
         if missing:
             self._keep(
                 "too few replicas of the affected keys are reachable (unreachable: "
@@ -103,18 +104,18 @@ class Quarantine:
         self.kept_because = ""
         self._given_up = holes
         self._identity.raise_actor_epoch(self._storage)
-        if to_fill:
-            self._filling.rebuild("a damaged table was given up", to_fill)
+        if to_rebuild:
+            self._filling.rebuild("a damaged table was given up", to_rebuild)
         self._storage.forget_quarantined(holes)
         self._outbox.record(
             "table_given_up",
             tables=sorted(self.tables),
-            partitions=len(to_fill),
+            partitions=len(to_rebuild),
             actor_epoch=self._identity.actor_epoch,
         )
 
     def _missing_co_owners(self, partitions: frozenset[int]) -> list[str]:
-        """Who cannot be reached, if some partition could not be rebuilt without them."""
+        """Return the unreachable replicas of the partitions that cannot be rebuilt without them."""
         reachable = set(self._liveness.reachable)
         missing: set[str] = set()
         for partition in partitions:

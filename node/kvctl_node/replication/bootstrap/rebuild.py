@@ -1,34 +1,37 @@
-"""Partitions of which this node may lack acknowledged writes, and when they are whole again.
+"""Bootstrap and rebuild tracking: which partitions need streaming, and when they are done.
 
-There are four reasons:
+A node may lack acknowledged writes for four reasons:
 
-* **The disk is another one**: it was wiped, or is an old copy. Then all owned partitions fill. This
-  is durable: a node that is killed meanwhile goes on with it.
-* **A damaged table was given up** (`quarantine`), with records of these partitions.
-* **A change of owners** gives the partition to this node. It receives all writes from the moment
-  its map says so. An owner that answers a comparison uses the same map, and refuses writes of any
-  older map: nothing can reach that owner later that the comparison missed.
-* **A damaged record was replaced** (`replica/doubted_copies`). Then only its key is in doubt, not
-  the partition around it.
+* **The disk was wiped or restored from a backup.** All of the node's partitions are rebuilt. This
+  state is durable, so a rebuild resumes after a crash.
+* **A corrupt SSTable was discarded** (see `quarantine`). The partitions that had records in it are
+  rebuilt.
+* **A membership change assigns the partition to this node** (bootstrap). The node receives all
+  writes from the moment its topology says so. A streaming source uses the same topology and rejects
+  writes from older ones, so no write can reach the source later and be missed.
+* **A corrupt record was replaced** (see `replica.unverified_keys`). Only that key is unverified,
+  not its partition.
 
-A loss concerns what the node gains as well as what it owns: once it has said that it is whole,
-reads may go over to it at any moment.
+Data loss affects pending ranges as well as owned ones, because reads can switch to this node at any
+time after it has reported that it is caught up.
 
-A partition is whole when this node was compared with enough of its owners since the last reason to
-fill anything. What an owner itself may lack is told at the end of the comparison, partition by
-partition: damage comes to light while keys are listed. Owners are compared one after the other;
-otherwise each would send the same copies.
+Streaming uses anti-entropy exchanges, with one replica at a time so that the same records are not
+sent repeatedly. A partition has caught up once this node has completed exchanges with enough of its
+replicas since the last event that required streaming. A source reports the partitions for which it
+is not authoritative at the end of the exchange, because listing keys can reveal corruption.
 
-**When it is enough** (`is_enough`). An acknowledged write is on W of the N disks of its owners, and
-fewer than W are lost between two comparisons. So any N - W + 1 owners that lack nothing include one
-that has it. In the same way any R of them include one that has what a read returned after it had
-repaired others: that read had made sure of N - R + 1. All owners together, those whose disks never
-return left out, know everything that can be known. With several data centers as much has to hold of
-this node's own center, for writes that only had to reach a majority there. A node that replaces an
-owner need only be compared with that one.
+**How many sources are enough** (`has_enough_sources`). An acknowledged write is on W of the N
+replicas, and fewer than W disks are lost between two repairs. Any N - W + 1 authoritative replicas
+therefore include one that has the write. Similarly, any R of them include one that has the result
+of a blocking read repair, which ensured N - R + 1 copies. Failing that, all replicas that are not
+permanently lost together hold everything that can be recovered.
 
-Those who stay are compared as well where a row becomes thinner
-(`ownership.topology.placement.is_thinner`). They are authoritative all the while.
+With several data centers, the same must hold within this node's data center, to cover writes that
+needed only a local majority. A node that replaces a specific replica needs to stream only from that
+replica.
+
+Replicas that stay must also catch up in some changes, such as when a replica set shrinks
+(`topology.placement.needs_full_catch_up`). They remain authoritative throughout.
 """
 
 from __future__ import annotations
@@ -49,7 +52,7 @@ _decoder = msgspec.msgpack.Decoder(list[int])
 
 
 class Filling:
-    """Which partitions are not whole, and what it takes to change that."""
+    """The partitions that this node must bootstrap or rebuild, and its streaming progress."""
 
     def __init__(
         self, ring: RingInForce, quorum: QuorumDefaults, replica: Replica, outbox: Outbox
@@ -60,32 +63,32 @@ class Filling:
         self._outbox = outbox
         self._storage = replica.storage
         self._has_map_in_force = False
-        """Until a map takes force, the node may own or gain more than the map on its disk says."""
+        """Until a topology is active, the node may own or gain more than its stored one shows."""
         self._since = 0
-        """Comparisons up to this number prove nothing any more. They are numbered in the order in
-        which they began."""
+        """Exchanges up to this ID no longer count. IDs are assigned in start order."""
         self._met: dict[str, frozenset[int]] = {}
-        """Who was compared with since → partitions for which it could not vouch in any of these
-        comparisons."""
+        """The peers with a completed exchange since the last reset.
+
+        Each maps to the partitions for which it was not authoritative in any of those exchanges.
+        """
         self._tries: Counter[str] = Counter()
-        """How often each was chosen since then."""
+        """How often each peer has been chosen as a source since the last reset."""
         self.moving: set[int] = set()
-        """Partitions that this node has to be compared in before reads switch to their new
-        owners."""
+        """The partitions that this node must stream before reads switch to the new replicas."""
         self.loss = (self._storage.metadata(REBUILDING) or b"").decode()
-        """What was lost, in words; "" while nothing is to be rebuilt."""
+        """A description of the data loss, or "" if no rebuild is in progress."""
         self._lost: frozenset[int] | None = None
-        """The partitions that the loss concerns, None for all."""
-        kept = self._storage.metadata(REBUILDING_PARTITIONS)
-        if self.loss and kept:
-            self._lost = frozenset(_decoder.decode(kept))
+        """The partitions affected by the data loss, or None for all."""
+        stored = self._storage.metadata(REBUILDING_PARTITIONS)
+        if self.loss and stored:
+            self._lost = frozenset(_decoder.decode(stored))
         if self.loss:
             self._start_to_rebuild()
 
-    # ------------------------------------------------------------ reasons
+    # ------------------------------------------------------------ triggers
 
     def on_tick(self) -> bool:
-        """Notice records that were damaged; True if comparisons have to begin now."""
+        """React to newly found corrupt records. Return True if streaming must start now."""
         if self._replica.doubted.overflowed:
             self.rebuild("too many of its records were damaged")
         elif self._replica.doubted.is_news:
@@ -96,9 +99,9 @@ class Filling:
         return True
 
     def rebuild(self, loss: str, partitions: Collection[int] | None = None) -> None:
-        """From now on nothing here counts in reads, in these partitions or (None) in all.
+        """Start rebuilding `partitions` (None for all), which stop counting toward reads.
 
-        Durable with this turn. What was being rebuilt already is so from the beginning.
+        The change is durable with this turn. Any rebuild in progress restarts from the beginning.
         """
         if partitions is None or (self.loss and self._lost is None):
             self._lost = None
@@ -116,17 +119,17 @@ class Filling:
 
     def _start_to_rebuild(self) -> None:
         self._forget_compared()
-        unproven = self._find_unproven()
-        self._outbox.record("rebuild_started", reason=self.loss, partitions=len(unproven))
+        remaining = self._find_unproven()
+        self._outbox.record("rebuild_started", reason=self.loss, partitions=len(remaining))
         self._note_whole()
 
     def on_first_map(self) -> None:
-        """A map has taken force: what concerns nothing in it is no loss."""
+        """Handle the first active topology, ending a rebuild that affects none of its ranges."""
         self._has_map_in_force = True
         self._note_whole()
 
     def on_new_ring(self) -> None:
-        """Other partitions are this node's own, or are to be, and other nodes their owners."""
+        """Start bootstrapping the ranges that the new ring assigns, and reset all progress."""
         self.moving = set(self._ring.to_compare)
         self._replica.gaining = set(self._ring.gained)
         if self.moving:
@@ -134,7 +137,7 @@ class Filling:
         self.start_over()
 
     def start_over(self) -> None:
-        """Whatever was compared before this moment proves nothing."""
+        """Discard streaming progress, so that earlier exchanges no longer count."""
         self._forget_compared()
         self._note_whole()
 
@@ -143,71 +146,72 @@ class Filling:
         self._met.clear()
         self._tries.clear()
 
-    # ------------------------------------------------------------ comparisons
+    # ------------------------------------------------------------ streaming
 
     @property
     def trigger(self) -> str:
-        """For what this node is compared with others now, "" for nothing."""
+        """The reason for streaming: `rebuild`, `move`, `doubt`, or "" if none is needed."""
         if self.loss:
             return "rebuild"
         return "move" if self.moving else "doubt" if self._replica.doubted else ""
 
     def next_peer(self, reachable: Collection[str]) -> str:
-        """The owner to compare with now, "" for nobody: who can tell most of what moves, and those
-        of this data center, before others.
+        """Return the replica to stream from next, or "" if there is none.
 
-        One that never answers, or that cannot vouch for anything, must not keep out the others.
+        The least-tried replica goes first, so that an unresponsive or non-authoritative one cannot
+        starve the others. Ties go to the source of the most moving partitions, and then to the
+        local data center.
         """
         ring = self._ring
-        missing = {
+        candidates = {
             owner
             for partition in self._replica.partitions_in_doubt() | self.moving
             for owner in set(ring.map.owners[partition]) - self._whole(partition)
         } - {ring.name}
-        told = Counter(ring.to_compare[partition] for partition in self.moving)
-        near = ring.near(tuple(missing))
+        partition_counts = Counter(ring.to_compare[partition] for partition in self.moving)
+        local = ring.near(tuple(candidates))
         chosen = min(
-            missing.intersection(reachable),
-            key=lambda one: (self._tries[one], -told[one], one not in near, one),
+            candidates.intersection(reachable),
+            key=lambda peer: (self._tries[peer], -partition_counts[peer], peer not in local, peer),
             default="",
         )
         self._tries[chosen] += 1
         return chosen
 
     def on_compared(self, peer: str, session: int, unproven: frozenset[int]) -> None:
-        """Everything shared with the peer was compared and repaired, but it cannot vouch for the
-        partitions in `unproven`."""
-        is_late = self._replica.doubted.is_news  # a record was damaged in this very turn
+        """Record a completed repair with `peer`, which is not authoritative for `unverified`."""
+        is_late = self._replica.doubted.is_news  # a corrupt record was found in this turn
         if self.trigger and session > self._since and not is_late:
             self._met[peer] = self._met.get(peer, unproven) & unproven
             self._note_whole()
 
     def _whole(self, partition: int) -> set[str]:
-        """The owners that were compared with and could vouch for the partition."""
-        owners, met = self._ring.map.owners[partition], self._met
-        return {one for one in owners if one in met and partition not in met[one]}
+        """Return the partition's replicas that completed an exchange while authoritative for it."""
+        owners, sources = self._ring.map.owners[partition], self._met
+        return {owner for owner in owners if owner in sources and partition not in sources[owner]}
 
     def is_enough(self, partition: int, *, whole: set[str], met: Collection[str]) -> bool:
-        """Whether a node that was compared with these owners of a partition lacks nothing of it.
+        """Return whether streaming from these replicas recovers all of a partition's data.
 
-        `whole` are those that are not themselves in doubt about what they hold; `met` are all.
+        `sources` holds all the replicas, and `authoritative` those that are not missing data
+        themselves.
         """
         ring, quorum, owners = self._ring, self._quorum, self._ring.map.owners[partition]
         if ({*owners} - ring.lost - {ring.name}).issubset(met):
             return True
         if len(whole.intersection(owners)) < max(quorum.r, len(owners) - quorum.w + 1):
             return False
-        near = {*ring.near(owners)} if ring.centers else set()
-        return near - {ring.name} <= whole or len(whole & near) >= majority(len(near))
+        local = {*ring.near(owners)} if ring.centers else set()
+        return local - {ring.name} <= whole or len(whole & local) >= majority(len(local))
 
     def _note_whole(self) -> None:
-        """Note what is whole by now."""
-        met = sorted(self._met)
-        unproven = self.loss and self._find_unproven()
-        if not (met or self._has_map_in_force):
+        """Mark the partitions and keys that have caught up."""
+        sources = sorted(self._met)
+        remaining = self.loss and self._find_unproven()
+        if not (sources or self._has_map_in_force):
             return
-        if self.loss and not unproven:
-            self._outbox.record("rebuild_finished", compared_with=met)
+        if self.loss and not remaining:
+            self._outbox.record("rebuild_finished", compared_with=sources)
             self._lost = None
             self._note_loss("")
         if self.moving:
@@ -215,20 +219,19 @@ class Filling:
             self.moving -= done
             self._replica.gaining -= done
             if not self.moving:
-                self._outbox.record("gain_finished", compared_with=met)
+                self._outbox.record("gain_finished", compared_with=sources)
         self._settle_doubts()
 
     def _settle_doubts(self) -> None:
-        """What was compared with enough owners is authoritative again."""
-        doubted, partition_of = self._replica.doubted, self._ring.map.partition_of
-        settled = [key for key in doubted.keys if not self._may_lack(partition_of(key))]
-        if settled:
-            doubted.settle(settled)
-            self._outbox.record("copies_proven", count=len(settled), doubted=len(doubted))
+        """Make unverified keys authoritative once enough replicas have been consulted."""
+        unverified, partition_of = self._replica.doubted, self._ring.map.partition_of
+        verified = [key for key in unverified.keys if not self._may_lack(partition_of(key))]
+        if verified:
+            unverified.settle(verified)
+            self._outbox.record("copies_proven", count=len(verified), doubted=len(unverified))
 
     def _may_lack(self, partition: int) -> bool:
-        """Whether this node owns or gains the partition, and was not compared with enough of its
-        owners since the last reason to fill."""
+        """Return whether this node owns or gains the partition and has not caught up on it."""
         if partition in self._ring.gained:
             return not self._may_switch(partition)
         if not self._ring.owns(partition):
@@ -236,21 +239,21 @@ class Filling:
         return not self.is_enough(partition, whole=self._whole(partition), met=self._met)
 
     def _find_unproven(self) -> set[int]:
-        """The partitions that the loss still concerns."""
+        """Recompute and return the partitions that still need to be rebuilt."""
         lost = range(self._ring.map.partitions) if self._lost is None else self._lost
         self._replica.unproven = set(filter(self._may_lack, lost))
         return self._replica.unproven
 
     def _may_switch(self, partition: int) -> bool:
-        """Whether reads of a partition that moves need not wait for this node any more."""
+        """Return whether this node has caught up on a moving partition, so reads can switch."""
         ring = self._ring
-        whole = self._whole(partition)
-        if ring.to_compare[partition] in whole:
+        authoritative = self._whole(partition)
+        if ring.to_compare[partition] in authoritative:
             return True
         if ring.owns(partition) and partition not in self._replica.unproven:
-            whole.add(ring.name)
-        return self.is_enough(partition, whole=whole, met=self._met)
+            authoritative.add(ring.name)
+        return self.is_enough(partition, whole=authoritative, met=self._met)
 
     def check_invariants(self) -> None:
-        """Assert that unproven partitions exist exactly while rebuilding."""
+        """Assert that partitions are marked for rebuild exactly while a rebuild is in progress."""
         assert bool(self.loss) == bool(self._replica.unproven) or not self._has_map_in_force

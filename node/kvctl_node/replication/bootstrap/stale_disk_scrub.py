@@ -1,42 +1,43 @@
-"""Screening an old disk: what was deleted and forgotten since the backup must not come back.
+"""The stale-disk scrub, which keeps a restored disk from resurrecting deleted keys.
 
-A restored disk may hold copies of deleted keys whose tombstones the other nodes have reaped since.
-Nothing is left that would supersede these copies, so a merge would revive the deleted values. So
-the disk is screened before the node does anything else with it:
+A restored disk may hold records of deleted keys whose tombstones the other nodes have since reaped.
+Nothing supersedes those records anymore, so a merge would bring the deleted values back. The node
+therefore scrubs the disk before it uses it:
 
-    ask all members ──▶ page by page ──▶ ask an owner of each copy ──▶ drop, or keep
-    who can tell?       only what is as old as the latest reap
+    query all members ──▶ scan in pages ──▶ ask a witness about each record ──▶ drop or keep
+    to find witnesses                       that predates the latest reap
 
-An owner says that a copy was *forgotten* if
+A witness reports a record as *obsolete* if both of these conditions hold:
 
-* all that the copy has seen is at least as old as what this owner has reaped, by its own durable
-  account (`reaped_through_ms`), and
-* the owner has nothing of the key, or a history that shares no actor with the copy's: the key was
-  created again after the reap, for which every primary had begun a new actor epoch;
+* No write in the record is newer than the witness's durable reap watermark (`reaped_through_ms`).
+* The witness has no record of the key, or has one that shares no actor with the stale record. In
+  the second case the key was recreated after the reap, for which every primary started a new actor
+  epoch.
 
-or if the key's clock is at its limit, and all that the copy has seen is older than the clock's
-oldest entry, and shares no actor with it: the clock was shortened since, and no longer covers it.
+A record is also obsolete if the witness's vector clock for the key is at its size limit, shares no
+actor with the record, and has no entry older than the record's writes. The clock has then been
+pruned and no longer covers the record.
 
-Every reap involves all primaries, so each of them can tell. Whoever became one since, with a new
-disk or in the place of another, was compared with those who were, and has taken over their account.
-It records what was reaped, whatever the clock and the configuration say now.
+Every reap involves all primaries, so any of them can be a witness. A node that became a primary
+later, with a new disk or as a replacement, adopted the watermark of the replicas that it streamed
+from. The watermark records what was actually reaped, regardless of the current time and
+configuration.
 
-Nothing is reaped while a member is away. So a write that only this node acknowledged before it
-stopped is younger than that record, however long ago it was. It is kept, and the rebuild that
-follows merges it.
+Nothing is reaped while a member is down. A write that only this node acknowledged before it stopped
+is therefore newer than the watermark, however old it is. The scrub keeps that write, and the
+subsequent rebuild merges it.
 
-During the screening the node serves no data and answers no probe. The others treat it as
-unreachable and keep hints for it. Otherwise a read could return the old value, or a put could be
-merged with it.
+During the scrub, the node serves no data and ignores probes, so its peers treat it as unreachable
+and store hints for it. Otherwise a read could return a deleted value, or a put could be merged with
+one.
 
-Who can tell: an owner whose own copies are authoritative, or lack the last commits before a power
-loss at most (a reap is forgotten together with the dropping it did). If all other owners of a
-partition answer that they cannot, their disks are old or new as well. Then this one may have the
-only copies left, and nothing is dropped. If some do not answer, the node waits for them: without
-them it has no quorum anyway.
+A witness is a replica whose records are authoritative, or that lost only its last commits in a
+power failure (a reap's watermark is lost together with its deletions). If all other replicas of a
+partition respond that they cannot be witnesses, their disks are stale or new too. This disk may
+then hold the only remaining records, so nothing is dropped. If some replicas do not respond, the
+node waits, since it has no quorum without them anyway.
 
-A record that cannot be read hides the one before it, and what follows in its partition: those are
-not screened.
+An unreadable record causes the scrub to skip the record before it and the rest of its partition.
 """
 
 from __future__ import annotations
@@ -72,7 +73,7 @@ PAGE_BYTES_MAX = 4 * 1024 * 1024
 
 
 class _Suspect(msgspec.Struct, frozen=True):
-    """A copy that may have been forgotten."""
+    """A local record whose key may have been deleted and reaped."""
 
     partition: int
     key: bytes
@@ -85,7 +86,7 @@ def _actors(context: CausalContext) -> set[str]:
 
 
 class DiskScreening:
-    """The screening of this node's disk, and this node's word on the copies of others."""
+    """The scrub of this node's disk, and the responder for the scrubs of other nodes."""
 
     def __init__(
         self,
@@ -102,147 +103,154 @@ class DiskScreening:
         self._outbox = outbox
         self._storage = replica.storage
         self.active = bool(self._storage.metadata(UNSCREENED))
-        """Whether the disk is still to be screened, and no data may be served from it."""
+        """Whether the disk still needs scrubbing. No data may be served until it is done."""
         self.dropped = 0
-        """Copies dropped since the start, since their keys were forgotten meanwhile."""
+        """The number of obsolete records dropped since startup."""
         self._witnesses: dict[str, int] = {}
-        """Member → time of the latest write that it may have forgotten; -1 if it cannot tell."""
+        """The newest write that each member may have reaped or pruned, or -1 for a non-witness."""
         self._talk = Conversation(outbox, config.timing.replica_timeout_ms)
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {ScreenQuestion: self.on_question, ScreenAnswer: self.on_answer}
 
-    # ------------------------------------------------------------ time
+    # ------------------------------------------------------------ scheduling
 
     def begin(self) -> None:
-        """The disk is an older one than somebody knows of."""
+        """Start the scrub, after the disk has been found to be stale."""
         self.active = True
         self._storage.set_metadata(UNSCREENED, b"1")
-        suspects, following = self._read_on(Position(0, b""))
-        if self._ring.map.n == 1 or not (suspects or following):
+        candidates, next_position = self._read_on(Position(0, b""))
+        if self._ring.map.n == 1 or not (candidates or next_position):
             self._trust()
         else:
             self._outbox.record("screening_started")
             self._talk.begin(self._screen())
 
     def next_s(self) -> float:
-        """When there is something to do, on the monotonic clock."""
+        """Return the monotonic time at which `on_tick` is next due."""
         return self._talk.next_s
 
     def wake(self) -> None:
-        """A peer can be reached now: do not wait for the answers of those that could not."""
+        """Query the members again when a peer becomes reachable, if none has responded yet."""
         if self.active and not self._witnesses:
             self._talk.begin(self._screen())
 
     def on_tick(self, now: Instant) -> None:
-        """While active: go on if it is time."""
+        """Resume the scrub if it is due."""
         self._talk.on_tick(now)
 
     def fill_in(self, snapshot: NodeSnapshot) -> None:
-        """Say in a snapshot of the node what is under way, and what was dropped."""
-        waits = (
+        """Add the scrub's state and its count of dropped records to a node snapshot."""
+        message = (
             "stale-disk check in progress: the node serves no data until other replicas confirm "
             "which of its keys were deleted"
         )
-        snapshot.screening = waits if self.active else ""
+        snapshot.screening = message if self.active else ""
         snapshot.forgotten_copies_dropped = self.dropped
 
-    # ------------------------------------------------------------ asking
+    # ------------------------------------------------------------ scrubbing
 
     def _screen(self) -> Story[None]:
-        """Page by page, until all are through; or at once, if nobody has ever reaped anything."""
+        """Check every record page by page, unless no witness has ever reaped or pruned anything."""
         cursor: Position | None = Position(0, b"")
         self._witnesses.clear()
         yield from self._find_witnesses()
         while cursor is not None and max(self._witnesses.values()) > 0:
-            suspects, cursor = self._read_on(cursor)
-            while suspects:
-                suspects = yield from self._ask_about(suspects)
+            candidates, cursor = self._read_on(cursor)
+            while candidates:
+                candidates = yield from self._ask_about(candidates)
             yield self._talk.now.monotonic_s
         self._trust()
         self._outbox.record("screening_finished", dropped=self.dropped)
 
     def _find_witnesses(self) -> Story[None]:
-        """Ask all members whether they can tell, until enough of them have answered."""
+        """Ask all members whether they can be witnesses, until enough have responded."""
         while not self._is_enough():
-            question = ScreenQuestion(self._outbox.next_id(), ())
-            yield from self._talk.ask(dict.fromkeys(self._ring.peers(), question), ScreenAnswer)
+            query = ScreenQuestion(self._outbox.next_id(), ())
+            yield from self._talk.ask(dict.fromkeys(self._ring.peers(), query), ScreenAnswer)
 
     def on_answer(self, sender: str, message: ScreenAnswer, now: Instant) -> None:
-        """A member says whether it can tell, or which copies were forgotten."""
+        """Handle a member's witness status, or its report of which records are obsolete."""
         if not message.forgotten:
             was_enough = self._is_enough()
             through_ms = max(message.reaped_through_ms, message.shortened_through_ms)
             self._witnesses[sender] = through_ms if message.can_tell else -1
             if self._is_enough() and not was_enough:
-                self._talk.next_s = 0.0  # go on without the others
+                self._talk.next_s = 0.0  # continue without waiting for the other members
         self._talk.on_answer(sender, message, now)
 
     def _is_enough(self) -> bool:
-        """Whether every partition has an owner who can tell, or none of its owners can."""
-        told, own = self._witnesses, self._ring.name
+        """Return whether every partition has a witness or is known to have none."""
+        witnesses, own_name = self._witnesses, self._ring.name
         return all(
-            any(told.get(owner, -1) >= 0 for owner in row)
-            or all(owner in told for owner in row if owner != own)
+            any(witnesses.get(owner, -1) >= 0 for owner in row)
+            or all(owner in witnesses for owner in row if owner != own_name)
             for row in set(self._ring.map.owners)
         )
 
     def _read_on(self, cursor: Position) -> tuple[list[_Suspect], Position | None]:
-        """A page, and where to go on. What lies before something damaged is read one by one."""
+        """Return a page of records and the next position, reading singly near corrupt data."""
         stop = self._ring.map.partitions
         for keys_max in (PAGE_KEYS, 1):
             page = read_on(self._storage, cursor, stop, keys_max=keys_max, bytes_max=PAGE_BYTES_MAX)
             if not page.damaged:
                 break
-        suspects = [
+        candidates = [
             _Suspect(partition, key, record.digest, decode_object(record.content).context)
             for partition, key, record in page.entries
         ]
-        return suspects, page.next
+        return candidates, page.next
 
     def _ask_about(self, suspects: Sequence[_Suspect]) -> Story[list[_Suspect]]:
-        """Ask an owner of each copy that is old enough, and drop what was forgotten.
+        """Ask a witness about each record that is old enough, and drop the obsolete ones.
 
-        Returns those that nobody spoke of: who could tell a moment ago does not answer.
+        Return the records whose witness did not respond.
         """
         through_ms = max(self._witnesses.values())
-        asked: dict[str, list[_Suspect]] = {}
-        for one in suspects:
-            witness = self._witness_of(one.partition)
-            if witness and youngest_ms(one.context) <= through_ms:
-                asked.setdefault(witness, []).append(one)
+        by_witness: dict[str, list[_Suspect]] = {}
+        for candidate in suspects:
+            witness = self._witness_of(candidate.partition)
+            if witness and youngest_ms(candidate.context) <= through_ms:
+                by_witness.setdefault(witness, []).append(candidate)
         message_id = self._outbox.next_id()
-        questions = {
+        queries = {
             node: ScreenQuestion(
-                message_id, tuple((one.key, encode_context(one.context)) for one in some)
+                message_id,
+                tuple((candidate.key, encode_context(candidate.context)) for candidate in batch),
             )
-            for node, some in asked.items()
+            for node, batch in by_witness.items()
         }
-        answers = yield from self._talk.ask(questions, ScreenAnswer)
-        unanswered = []
-        for node, some in asked.items():
-            answer = answers.get(node)
-            if answer is not None and len(answer.forgotten) == len(some):
-                self._drop([one for one, gone in zip(some, answer.forgotten, strict=True) if gone])
+        responses = yield from self._talk.ask(queries, ScreenAnswer)
+        unchecked = []
+        for node, batch in by_witness.items():
+            response = responses.get(node)
+            if response is not None and len(response.forgotten) == len(batch):
+                self._drop(
+                    [
+                        candidate
+                        for candidate, is_obsolete in zip(batch, response.forgotten, strict=True)
+                        if is_obsolete
+                    ]
+                )
             else:
-                unanswered += some
-        if unanswered:
+                unchecked += batch
+        if unchecked:
             self._witnesses.clear()
             yield from self._find_witnesses()
-        return unanswered
+        return unchecked
 
     def _witness_of(self, partition: int) -> str:
         owners = self._ring.map.owners[partition]
-        return next((one for one in owners if self._witnesses.get(one, -1) >= 0), "")
+        return next((owner for owner in owners if self._witnesses.get(owner, -1) >= 0), "")
 
     def _drop(self, suspects: Sequence[_Suspect]) -> None:
-        """Compare and delete: a request that was under way may have changed a copy meanwhile."""
+        """Drop these records, except any that an in-flight request has changed in the meantime."""
         dropped = 0
-        for one in suspects:
-            record = self._replica.readable(one.partition, one.key)
-            if record is not None and record.digest == one.digest:
+        for candidate in suspects:
+            record = self._replica.readable(candidate.partition, candidate.key)
+            if record is not None and record.digest == candidate.digest:
                 self._handoff.release(record)
-                self._replica.forget(one.partition, one.key)
+                self._replica.forget(candidate.partition, candidate.key)
                 dropped += 1
         if dropped:
             self.dropped += dropped
@@ -254,30 +262,30 @@ class DiskScreening:
             )
 
     def _trust(self) -> None:
-        """From now on the node answers probes, which is how the others notice that it is back."""
+        """End the scrub. The node then responds to probes, so its peers see that it is back."""
         self.active = False
         self._storage.set_metadata(UNSCREENED, b"")
 
-    # ------------------------------------------------------------ answering
+    # ------------------------------------------------------------ witness
 
     def on_question(self, sender: str, message: ScreenQuestion, now: Instant) -> None:
-        """Say which copies of an old disk are of keys that were forgotten here."""
+        """Report which records on the sender's stale disk have been reaped or pruned here."""
         reaped_ms = reaped_through_ms(self._storage)
         lost_commits_only = self._storage.metadata(REBUILDING) == LOST_COMMITS.encode()
-        vouches = self._replica.all_authoritative or lost_commits_only
-        can_tell = not self.active and vouches
-        forgotten = [
-            can_tell and self._is_forgotten(key, decode_context(context), reaped_ms)
+        is_authoritative = self._replica.all_authoritative or lost_commits_only
+        is_witness = not self.active and is_authoritative
+        obsolete = [
+            is_witness and self._is_forgotten(key, decode_context(context), reaped_ms)
             for key, context in message.copies
         ]
-        if not can_tell:
-            forgotten.clear()
-        shortened_ms = shortened_through_ms(self._storage)
-        answer = ScreenAnswer(message.id, can_tell, reaped_ms, tuple(forgotten), shortened_ms)
-        self._outbox.send(sender, answer)
+        if not is_witness:
+            obsolete.clear()
+        pruned_ms = shortened_through_ms(self._storage)
+        response = ScreenAnswer(message.id, is_witness, reaped_ms, tuple(obsolete), pruned_ms)
+        self._outbox.send(sender, response)
 
     def _is_forgotten(self, key: bytes, context: CausalContext, reaped_ms: int) -> bool:
-        partition, youngest = self._ring.map.partition_of(key), youngest_ms(context)
+        partition, last_write_ms = self._ring.map.partition_of(key), youngest_ms(context)
         if not self._ring.owns(partition):
             return False
         try:
@@ -285,13 +293,13 @@ class DiskScreening:
         except CorruptRecordError:
             return False
         if record is None:
-            return youngest <= reaped_ms
-        known = decode_object(record.content).context
-        if not _actors(known).isdisjoint(_actors(context)):
+            return last_write_ms <= reaped_ms
+        local_context = decode_object(record.content).context
+        if not _actors(local_context).isdisjoint(_actors(context)):
             return False
-        is_full = len(known.vector) >= self._config.limits.clock_entries
-        return youngest <= max(reaped_ms, oldest_ms(known) if is_full else 0)
+        is_full = len(local_context.vector) >= self._config.limits.clock_entries
+        return last_write_ms <= max(reaped_ms, oldest_ms(local_context) if is_full else 0)
 
     def check_invariants(self) -> None:
-        """Assert that this node does not wait for its own word."""
+        """Assert that this node is not waiting for a response from itself."""
         self._talk.check_invariants(self._ring.name)

@@ -1,8 +1,8 @@
-"""Hinted handoff: writes kept for an absent node, and delivered when it returns (Dynamo §4.6).
+"""Hinted handoff and the cleanup of records that belong on other nodes (Dynamo §4.6).
 
-`hinted_handoff` keeps a hint, decides when to deliver it, and retries until the target has it.
-`hint_targets` says for whom a hint is, while owners may change.
-`stray_copies` brings home what a node holds and does not own: after a change of owners, or once its
-hint is delivered.
-`hint_queue` is what it remembers of one target: a node, or a data center.
+* `hinted_handoff`: stores hints, schedules their delivery, and retries until it succeeds.
+* `hint_targets`: chooses the targets of a hint, including during ownership changes.
+* `hint_queue`: the in-memory state for one target, which is a node or a data center.
+* `cleanup`: hands off and drops the records that a node holds but does not own, after an ownership
+  change or a hint delivery.
 """

@@ -1,19 +1,18 @@
-"""Stray copies: copies on a node that does not own them.
+"""Cleanup of stray records, which a node holds but does not own.
 
-A former owner has them after a move, and a stand-in after an owner was away. They must not simply
-be dropped: one may be the only copy left of an acknowledged write. So they are brought to their
-owners first:
+A former replica has strays after a move or during a decommission, and a fallback node has them
+after covering for a primary. A stray may be the only remaining copy of an acknowledged write, so it
+is handed off to the replicas before it is dropped:
 
-    find ──▶ ask all owners: have you just this? ──▶ send it to those who have not ──▶ drop
-             a few hundred at a time, by digest       they merge it                     if W of each
-                                                                                        row have it
+    find ──▶ send digests to all replicas ──▶ send the record to those ──▶ drop it once W of
+             (a few hundred at a time)        that differ; they merge it   each replica set have it
 
-There is one way for all drops. The copy of a stand-in does not go with its hint: the hint went to
-one owner, and the write counted on W copies.
+All strays are dropped through this one path. Delivering a hint is not enough to drop a fallback's
+record, because the hint reaches one replica and the write relied on W copies.
 
-A copy goes only if it is still the same (compare-and-delete), and if it has no hint left. All
-partitions are walked over after a start and after every change of owners; apart from
-that, only what a delivered hint leaves behind is looked at.
+A record is dropped only if it is unchanged (compare-and-delete) and has no hints left. All
+partitions are scanned at startup and after every ownership change. At other times, only the records
+whose hints were delivered are checked.
 """
 
 from __future__ import annotations
@@ -40,23 +39,23 @@ BATCH_KEYS: Final = 256
 BATCH_BYTES_MAX: Final = 1024 * 1024
 BATCH_INTERVAL_S: Final = 0.005
 AGAIN_S: Final = 5.0
-"""What could not be brought home, since owners were away, is tried again after this."""
+"""The delay before retrying records that could not be handed off because replicas were down."""
 
 
 class _Stray(msgspec.Struct, frozen=True):
-    """A copy on its way home."""
+    """A stray record that is being handed off."""
 
     partition: int
     digest: bytes
     held_by: set[str]
-    """Who has all that it holds."""
+    """The replicas known to have every version in the record."""
 
 
 Strays = dict[bytes, _Stray]
 
 
 class StrayCopies:
-    """Finds them, brings them home, and drops them."""
+    """The task that finds stray records, hands them off to their replicas, and drops them."""
 
     def __init__(
         self,
@@ -75,11 +74,11 @@ class StrayCopies:
         self._timing = timing
         self._liveness = liveness
         self._noted: dict[bytes, int] = {}
-        """Key → partition of copies that may be strays."""
+        """The partition of each key that may be a stray."""
         self._cursor: Position | None = None
-        """Where the walk goes on; None when it is over."""
+        """The next position of the scan, or None if the scan has finished."""
         self._left = False
-        """Whether something could not be dropped since the walk began."""
+        """Whether some record could not be dropped during the current scan."""
         self._under_way: Strays = {}
         self._talk = Conversation(outbox, timing.replica_timeout_ms)
         handoff.on_unhinted = self.bring_home
@@ -90,49 +89,49 @@ class StrayCopies:
 
     @property
     def is_clean(self) -> bool:
-        """Whether no stray copy is left here."""
+        """Whether this node has no stray records left."""
         return self._cursor is None and not (self._noted or self._under_way or self._left)
 
     def next_s(self) -> float:
-        """When to go on, on the monotonic clock."""
+        """Return the monotonic time at which `on_tick` is next due."""
         return self._talk.next_s
 
     def on_new_ring(self) -> None:
-        """Other copies are strays now: walk anew."""
+        """Restart the scan, because the new ring changes which records are strays."""
         self._cursor, self._left, self._under_way = Position(0, b""), False, {}
         self._talk.begin(self._tend())
 
     def bring_home(self, partition: int, key: bytes) -> None:
-        """No hint keeps this copy here any more: it may go, if it belongs elsewhere."""
+        """Queue a record that no hint retains for cleanup, if it belongs on other nodes."""
         if not self._ring.holds(partition):
             self._noted[key] = partition
             self._talk.wake()
 
     def on_tick(self, now: Instant) -> None:
-        """The next few copies, once those before are through."""
+        """Process the next batch, once the previous batch has finished."""
         self._talk.on_tick(now)
 
     def _tend(self) -> Story[None]:
-        talk = self._talk
+        runner = self._talk
         while True:
-            began_s = talk.now.monotonic_s
+            started_s = runner.now.monotonic_s
             if self._cursor is not None and not self._noted:
                 self._walk_on(self._cursor)
             if self._cursor is not None or self._noted:
                 yield from self._bring_some_home()
-                # The busier the owners are, the longer it took, and the longer they are left alone.
-                now_s = talk.now.monotonic_s
-                yield now_s + max(BATCH_INTERVAL_S, now_s - began_s)
+                # Pause for as long as the batch took, which applies backpressure for busy replicas.
+                now_s = runner.now.monotonic_s
+                yield now_s + max(BATCH_INTERVAL_S, now_s - started_s)
             elif self._left:
                 self._cursor, self._left = Position(0, b""), False
-                yield began_s + AGAIN_S
+                yield started_s + AGAIN_S
             else:
                 yield math.inf
 
-    # ------------------------------------------------------------ finding
+    # ------------------------------------------------------------ scanning
 
     def _walk_on(self, cursor: Position) -> None:
-        """Note the next copies in partitions that this node is not to hold."""
+        """Queue the next page of records from partitions that this node does not replicate."""
         ring, partitions = self._ring, len(self._ring.held)
         is_empty = self._replica.merkle.is_empty
         first = cursor.partition
@@ -151,7 +150,7 @@ class StrayCopies:
         self._noted = {key: partition for partition, key, _ in page.entries}
 
     def _take_noted(self) -> Strays:
-        """The next strays to bring home."""
+        """Remove and return the next batch of strays to hand off."""
         strays: Strays = {}
         size_bytes = 0
         while self._noted and len(strays) < BATCH_KEYS and size_bytes < BATCH_BYTES_MAX:
@@ -163,9 +162,9 @@ class StrayCopies:
         return strays
 
     def _may_go(self, partition: int, record: Record) -> bool:
-        """Whether the copy is a stray, and no hint is left to be delivered first.
+        """Return whether the record is a stray with no hints to deliver first.
 
-        A node that leaves does not wait for those who are away.
+        A decommissioning node does not wait for unreachable hint targets.
         """
         return not self._ring.holds(partition) and (self._ring.drains or not record.hints)
 
@@ -173,12 +172,12 @@ class StrayCopies:
 
     def _bring_some_home(self) -> Story[None]:
         self._under_way = self._take_noted()
-        asked: dict[str, list[bytes]] = {}
+        keys_by_owner: dict[str, list[bytes]] = {}
         for key, stray in self._under_way.items():
             for owner in self._ring.held[stray.partition]:
                 if owner in self._liveness.reachable:
-                    asked.setdefault(owner, []).append(key)
-        lacking = yield from self._ask(asked, with_content=False)
+                    keys_by_owner.setdefault(owner, []).append(key)
+        lacking = yield from self._ask(keys_by_owner, with_content=False)
         yield from self._ask(lacking, with_content=True)
         self._drop_some()
         self._under_way = {}
@@ -186,17 +185,17 @@ class StrayCopies:
     def _ask(
         self, keys_by_owner: dict[str, list[bytes]], *, with_content: bool
     ) -> Story[dict[str, list[bytes]]]:
-        """Ask owners for these copies, or send them; returns what each of them lacks."""
+        """Send digests or full records to the replicas. Return the keys that each one lacks."""
         message_id = self._outbox.next_id()
         deadline_ms = self._talk.now.wall_ms + self._timing.replica_timeout_ms
-        questions = {
+        requests = {
             owner: HomeCopies(message_id, self._copies_of(keys, with_content), deadline_ms)
             for owner, keys in keys_by_owner.items()
         }
-        answers = yield from self._talk.ask(questions, HomeHeld)
+        responses = yield from self._talk.ask(requests, HomeHeld)
         lacking: dict[str, list[bytes]] = {}
-        for owner, answer in answers.items():
-            for (key, *_), is_held in zip(questions[owner].copies, answer.held, strict=False):
+        for owner, response in responses.items():
+            for (key, *_), is_held in zip(requests[owner].copies, response.held, strict=False):
                 if is_held:
                     self._under_way[key].held_by.add(owner)
                 else:
@@ -206,23 +205,23 @@ class StrayCopies:
     def _copies_of(
         self, keys: list[bytes], with_content: bool
     ) -> tuple[tuple[bytes, bytes, bytes, bytes], ...]:
-        """(key, digest, content, recent) of those that are still what they were."""
-        copies = []
+        """Return (key, digest, content, recent) for each record that is unchanged."""
+        entries = []
         for key in keys:
             record = self._unchanged(key)
             if record is not None:
-                sent = (record.content, record.recent) if with_content else (b"", b"")
-                copies.append((key, record.digest, *sent))
-        return tuple(copies)
+                payload = (record.content, record.recent) if with_content else (b"", b"")
+                entries.append((key, record.digest, *payload))
+        return tuple(entries)
 
     def _unchanged(self, key: bytes) -> Record | None:
-        """The copy, if it is still the one that was found."""
+        """Return the record, or None if it has changed since it was found."""
         stray = self._under_way[key]
         record = self._replica.readable(stray.partition, key)
         return record if record is not None and record.digest == stray.digest else None
 
     def _drop_some(self) -> None:
-        """Drop what is at home; the rest is found again by another walk."""
+        """Drop the records that were handed off. A later scan finds the rest again."""
         dropped = 0
         for key, stray in self._under_way.items():
             record = self._unchanged(key)
@@ -235,9 +234,10 @@ class StrayCopies:
             self._outbox.record("copies_brought_home", count=dropped)
 
     def _is_at_home(self, stray: _Stray) -> bool:
-        """Whether W owners of each row have all of it.
+        """Return whether W members of each replica set have the record.
 
-        A stand-in's copy counted for its own data center, so it is there that W are needed.
+        With several data centers, a majority in the local one is required instead, because a
+        fallback's record counted toward that data center's quorum.
         """
         ring, held_by = self._ring, stray.held_by
         owners = ring.map.owners[stray.partition]
@@ -252,7 +252,7 @@ class StrayCopies:
     # ------------------------------------------------------------ receiving
 
     def on_home_copies(self, sender: str, message: HomeCopies, now: Instant) -> None:
-        """Merge what came, durably with this turn, and say what is here."""
+        """Merge the received records durably, and reply with which ones this node now has."""
         replica, ring = self._replica, self._ring
         held = []
         for key, digest, content, recent in message.copies:

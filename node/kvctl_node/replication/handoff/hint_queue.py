@@ -1,6 +1,6 @@
-"""The queue of hints for one target, as far as memory knows of it.
+"""The in-memory state of the hint queue for one target.
 
-A target is a node, or all owners of a key in another data center together: `@b`.
+A target is either a node or all replicas of a key in another data center, written as `@b`.
 """
 
 from __future__ import annotations
@@ -14,54 +14,54 @@ from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.replication.task import Conversation
 
 CENTER_MARK: Final = "@"
-"""Begins the name of a target that is a data center."""
+"""The prefix that marks a hint target as a data center."""
 
 
 class Sent(NamedTuple):
-    """A copy that was sent."""
+    """A hint whose record has been sent and is awaiting acknowledgment."""
 
     place: HintedKey
     there: list[str]
-    """Who is to acknowledge it."""
+    """The nodes that must acknowledge the record."""
     absent: tuple[str, ...]
-    """Owners in another data center that it could not be sent to."""
+    """The replicas in the target data center that the record could not be sent to."""
 
 
 class Queue:
-    """How much is kept for a target, and how it is brought there."""
+    """The size, counters and delivery task of one target's hints."""
 
     def __init__(self, talk: Conversation) -> None:
         self.talk = talk
         self.cursor = 0
-        """Number after which to go on; 0 begins with the first hint."""
+        """The number of the last hint read, or 0 to start from the first hint."""
         self.count = 0
         self.bytes = 0
         self.oldest_ms = 0
         self.delivered = 0
         self._news: dict[str, list[bytes]] = defaultdict(list)
-        """Kind of event → the keys that it has still to tell of."""
+        """The keys that have not been logged yet, by event kind."""
 
     def on_kept(self, hint: Hint, key: bytes) -> None:
-        """The target has missed a write of the key."""
+        """Count a hint stored for a write that the target missed."""
         self.count += 1
         self.bytes += hint.size_bytes
         self.oldest_ms = min(self.oldest_ms or hint.since_ms, hint.since_ms)
         self._news["hint_stored"].append(key)
 
     def on_delivered(self, key: bytes) -> None:
-        """The target has the copy of the key."""
+        """Count a hint that the target has acknowledged."""
         self.delivered += 1
         self._news["hint_delivered"].append(key)
 
     def on_gone(self, size_bytes: int) -> None:
-        """There is one hint less."""
+        """Subtract a removed hint from the queue's totals."""
         self.count -= 1
         self.bytes -= size_bytes
         if not self.count:
             self.oldest_ms = 0
 
     def row(self, target: str, now: Instant, *, held: bool) -> HintQueueRow:
-        """For people."""
+        """Return the state of the queue for status output."""
         return HintQueueRow(
             target=target,
             count=self.count,
@@ -72,8 +72,8 @@ class Queue:
         )
 
     def tell(self, target: str, outbox: Outbox) -> None:
-        """In events, what was stored and delivered since the last time."""
+        """Log the hints that were stored and delivered since the last call."""
         for kind, keys in self._news.items():
-            named = names_of(keys)
-            outbox.record(kind, target=target, count=len(keys), queued=self.count, keys=named)
+            key_names = names_of(keys)
+            outbox.record(kind, target=target, count=len(keys), queued=self.count, keys=key_names)
         self._news.clear()

@@ -1,4 +1,4 @@
-"""For whom a hint is: a node, or all owners of a key in a data center that cannot be reached."""
+"""Selection of hint targets: a node, or all replicas of a key in an unreachable data center."""
 
 from __future__ import annotations
 
@@ -9,24 +9,31 @@ from kvctl_node.topology.active import RingInForce
 
 
 class HintTargets(msgspec.Struct, frozen=True):
-    """Who is to get what owners miss, by the ring in force."""
+    """The rules that map missed writes to hint targets under the active ring."""
 
     ring: RingInForce
 
     def of_owners(self, owners: tuple[str, ...], partition: int) -> tuple[str, ...]:
-        """For whom hints are left when these owners of a partition miss a write."""
-        centers = self.ring.centers
-        if not centers or len(owners) < 2:
+        """Return the hint targets for a write that `owners` missed.
+
+        If all replicas in a remote data center missed the write, they share a single target.
+        """
+        dc_by_node = self.ring.centers
+        if not dc_by_node or len(owners) < 2:
             return owners
-        near = centers[self.ring.name]
-        # Who has left since it was asked is in no center; `owed` knows who owns it now.
-        dark = {centers.get(one, near) for one in owners} - {near}
-        dark -= {centers[one] for one in self.ring.held[partition] if one not in owners}
-        marks = {one: CENTER_MARK + centers[one] for one in owners if centers.get(one) in dark}
-        return tuple(dict.fromkeys(marks.get(one, one) for one in owners))
+        local_dc = dc_by_node[self.ring.name]
+        # A node that has left since the write has no data center. `resolve` finds its successors.
+        missed_dcs = {dc_by_node.get(node, local_dc) for node in owners} - {local_dc}
+        missed_dcs -= {dc_by_node[node] for node in self.ring.held[partition] if node not in owners}
+        dc_targets = {
+            node: CENTER_MARK + dc_by_node[node]
+            for node in owners
+            if dc_by_node.get(node) in missed_dcs
+        }
+        return tuple(dict.fromkeys(dc_targets.get(node, node) for node in owners))
 
     def owed(self, target: str, partition: int) -> tuple[str, ...]:
-        """Who is to get what was meant for `target`: others may own the partition by now."""
+        """Return the current targets of a hint meant for `target`, since ownership may change."""
         ring = self.ring
         owners = ring.final[partition]
         if target[0] != CENTER_MARK:
@@ -34,6 +41,6 @@ class HintTargets(msgspec.Struct, frozen=True):
         return ring.near(owners) if target[1:] == ring.centers[ring.name] else (target,)
 
     def is_far(self, target: str) -> bool:
-        """Whether it is in another data center, or is one."""
-        near = self.ring.centers.get(self.ring.name)
-        return target[:1] == CENTER_MARK or self.ring.centers.get(target, near) != near
+        """Return whether `target` is a data center or a node in another data center."""
+        local_dc = self.ring.centers.get(self.ring.name)
+        return target[:1] == CENTER_MARK or self.ring.centers.get(target, local_dc) != local_dc

@@ -1,15 +1,14 @@
-"""A node's own copies, and what it does with them for others.
+"""The local replica: a node's own records, and the requests that it serves for other nodes.
 
-* `copies`: read a copy, merge into it, mint a new version on it.
-* `corrections`: gives a version a second dot, or takes it back.
-* `service`: answers the coordinators of other nodes.
-* `pages`: the way through everything that is here, past what is damaged.
-* `key_range`: one page of what is here, for a scan.
-* `new_copies`: many keys at once of which nothing is here yet.
-* `conflicts`: which keys have siblings here, and how many each group of owners has.
-* `shared_copies`: which copies all N primaries hold, so that their history can be shortened.
-* `merkle_tree`: the hashes of all that is here, changed with every copy.
-* `doubted_copies`: keys whose copy took the place of a damaged one, and proves nothing yet.
-* `tombstone_reaping`: forgets deleted keys when no older copy can be left anywhere.
-* `forgotten`: keeps account of that, and of clocks that were shortened.
+* `local_replica`: reads a record, merges into it, and mints new versions.
+* `overwrite_fixups`: gives a version a second dot, or retracts it.
+* `service`: handles requests from the coordinators on other nodes.
+* `paging`: iterates over all local records, skipping corrupt data.
+* `range_scan`: reads one page of local records for a client scan.
+* `bulk_insert`: the batched fast path for new keys.
+* `conflicts`: tracks the keys that have siblings, with counts per replica set.
+* `stability`: tracks the records that all N primaries hold, whose metadata can be pruned.
+* `merkle_tree`: the incrementally updated hashes of all local records.
+* `unverified_keys`: the keys whose record replaced a corrupt one and is not authoritative yet.
+* `reap_watermark`: the durable watermarks of tombstone GC and vector clock pruning.
 """

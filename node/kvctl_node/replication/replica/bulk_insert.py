@@ -1,13 +1,12 @@
-"""Copies of keys that this node holds nothing of, many at once.
+"""The batched fast path for keys that this node has no record of.
 
-Loading a store writes new keys. For a new key there is nothing to merge with, to supersede or to
-report. The remaining steps are done for all keys at once, one step after the other, so that most of
-the work runs in C:
+A bulk load writes new keys, which have nothing to merge, supersede or report. Each remaining step
+is applied to the entire batch before the next, so most of the work runs in C:
 
-    keys ──▶ partitions ──▶ none of them held? ──▶ contents ──▶ digests ──▶ records
-                                                        └──▶ storage, Merkle leaves
+    keys ──▶ partitions ──▶ all new? ──▶ contents ──▶ digests ──▶ records
+                                               └──▶ storage, Merkle leaves
 
-The outcome is that of `Replica.mint` and `Replica.apply`, one by one.
+The result is the same as calling `Replica.mint` or `Replica.apply` for each key.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ from kvctl_node.ring.partitioner import PlacedKeys
 
 
 def may_be_held(replica: Replica, placed: PlacedKeys) -> Collection[int]:
-    """Which of these keys, by index, are perhaps not new here; or are named twice."""
+    """Return the indices of the keys that may already exist here, or all if a key repeats."""
     keys = placed.keys
     return range(len(keys)) if len(set(keys)) < len(keys) else replica.storage.may_hold(placed)
 
@@ -40,7 +39,7 @@ def may_be_held(replica: Replica, placed: PlacedKeys) -> Collection[int]:
 def mint_new(
     replica: Replica, placed: PlacedKeys, requests: Sequence[ClientPut], stamp_ms: int
 ) -> list[Minted]:
-    """Coordinate puts of new keys: each is the first write of its key, by this node's actor."""
+    """Store each put as the first version of a new key, minted by this node's actor."""
     actor = replica.identity.actor
     dot = Dot(actor, 1)
     context = EMPTY_CONTEXT.with_dot(*dot, stamp_ms)
@@ -65,9 +64,9 @@ def mint_new(
 def apply_new(
     replica: Replica, placed: PlacedKeys, contents: Sequence[bytes], recents: Sequence[bytes]
 ) -> None:
-    """Store what another replica sends of new keys.
+    """Store records that another replica sent for new keys.
 
-    Raises `ProtocolError` on bytes that are no object; nothing is stored then.
+    Raise `ProtocolError` without storing anything if a record is malformed.
     """
     objects = decode_objects(contents)
     check_all_recent(recents)
@@ -76,21 +75,18 @@ def apply_new(
 
 
 def merge_copies(replica: Replica, ring: PartitionMap, copies: Sequence[SentCopy]) -> set[bytes]:
-    """Merge another replica's copies, those of new keys together.
-
-    Returns the keys whose copies here are other ones now.
-    """
+    """Merge another replica's records, batching the new keys. Return the keys that changed."""
     if not copies:
         return set()
     placed = ring.placed([key for key, _, _ in copies])
-    held = may_be_held(replica, placed)
-    new = [at for at in range(len(copies)) if at not in held]
+    existing = may_be_held(replica, placed)
+    new = [index for index in range(len(copies)) if index not in existing]
     if new:
-        _, contents, recents = zip(*[copies[at] for at in new], strict=True)
+        _, contents, recents = zip(*[copies[index] for index in new], strict=True)
         apply_new(replica, placed.at(new), contents, recents)
-    changed = {copies[at][0] for at in new}
-    for at in held:
-        partition, (key, content, recent) = placed.partitions[at], copies[at]
+    changed = {copies[index][0] for index in new}
+    for index in existing:
+        partition, (key, content, recent) = placed.partitions[index], copies[index]
         before = replica.readable(partition, key)
         after = replica.apply(partition, key, content, recent)
         if before is None or after.digest != before.digest:

@@ -1,11 +1,12 @@
-"""Keys whose copy here has siblings: found, counted, and told of in events.
+"""Tracking of the keys whose local record has siblings.
 
-All owners of a key count it, and stand-ins may, too. So the counts of single nodes cannot be added
-up, nor divided by N while a node is away. But the owners of one group hold the same keys. So the
-largest count among them is the number of keys with siblings in that group.
+Every replica of a key counts its conflict, and fallback nodes may too. Per-node counts therefore
+cannot be summed, nor divided by N while a node is down. The members of one replica set hold the
+same keys, however, so the highest count among them is the number of conflicted keys in that set.
 
-The storage engine keeps the list, so a start reads no record to count them. Data from before that
-list existed has to be read once. The first build of the Merkle tree reads all of it anyway.
+The storage engine persists the list of keys, so startup does not need to read any records. Data
+written before the list existed must be scanned once, which happens during the first Merkle tree
+build.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ COUNTED: Final = "conflicts_counted"
 
 
 class Conflicts:
-    """The keys in conflict, and how many there are in each partition."""
+    """The keys that have siblings, with a count for each partition."""
 
     def __init__(self, storage: StorageEngine, partitions: int, outbox: Outbox) -> None:
         self.keys = storage.conflicted
@@ -35,9 +36,9 @@ class Conflicts:
         self._is_complete = storage.metadata(COUNTED) is not None
 
     def note(self, key: bytes, stored: StoredObject) -> None:
-        """This is the copy of a key now.
+        """Update a key's conflict state from its new object, and log any change.
 
-        Two tombstones are no conflict, nor is a write that was minted twice.
+        Two tombstones are not a conflict, and neither are two dots of the same request.
         """
         siblings = len(stored.versions)
         if (siblings > 1) == (key in self.keys):
@@ -50,14 +51,14 @@ class Conflicts:
             self._outbox.record("siblings_settled", key=name)
 
     def on_read(self, entries: Iterable[StoredEntry]) -> None:
-        """Records as they are now, on the way through all of them."""
+        """Add the conflicted keys among scanned records, if the list is still incomplete."""
         if not self._is_complete:
             for _, key, record in entries:
                 if key not in self.keys and len(decode_object(record.content).versions) > 1:
                     self._count(key, conflicted=True)
 
     def on_read_all(self) -> None:
-        """From now on the list is complete."""
+        """Mark the list as complete after a full scan."""
         if not self._is_complete:
             self._is_complete = True
             self._storage.set_metadata(COUNTED, b"1")
@@ -67,7 +68,7 @@ class Conflicts:
         self._counts[partition_of(key, self._partitions)] += 1 if conflicted else -1
 
     def by_owners(self, ring: PartitionMap) -> dict[str, int]:
-        """Their owners' names, sorted and joined by spaces → how many keys."""
+        """Return the conflict count per replica set, keyed by its sorted, space-separated names."""
         groups: Counter[str] = Counter()
         for partition, count in self._counts.items():
             groups[" ".join(sorted(ring.owners_of(partition)))] += count

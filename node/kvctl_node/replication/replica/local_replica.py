@@ -1,7 +1,7 @@
-"""A node's own copies: reading them, merging into them, and minting new versions.
+"""The node's local records: reading them, merging into them, and minting new versions.
 
-Everything here happens inside one turn of the loop and becomes durable with the turn's commit,
-before any message that speaks of it leaves the node.
+Every operation runs within one turn of the event loop. It becomes durable with that turn's commit,
+before any message that depends on it leaves the node.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.topology.active import RingInForce
 
 NO_COPY: Final = Record(b"", b"")
-"""Stands for a copy that is not there."""
+"""A placeholder for a missing record."""
 
 
 class Minted(msgspec.Struct, frozen=True, gc=False):
@@ -59,17 +59,17 @@ class Minted(msgspec.Struct, frozen=True, gc=False):
     record: Record
     dot: Dot
     versions: int
-    """`StoredObject.versions_left` of the record."""
+    """The record's `StoredObject.versions_left`."""
     answer: CausalContext
-    """What the client may be told it has seen: what its put superseded, and the new dot."""
+    """The causal context for the client: the versions that the put superseded, plus the new dot."""
     base: Record = NO_COPY
-    """The copy it was built on. A replica that holds the same has nothing to merge."""
+    """The record that the version was built on. A replica with the same record needs no merge."""
     may_shrink: bool = False
-    """Whether something of the record may be forgotten once all primaries hold it."""
+    """Whether the record has metadata that can be pruned once all primaries hold it."""
 
 
 class Replica:
-    """The copies this node holds."""
+    """The records that this node stores."""
 
     def __init__(
         self,
@@ -84,76 +84,78 @@ class Replica:
         self._ring = ring
         self.storage = storage
         self.merkle = merkle
-        """Told of every change of a copy, in the turn that makes it."""
+        """The Merkle tree, which is updated in the same turn as every record change."""
         self.unproven: set[int] = set()
-        """Partitions, owned or gained, of which nothing here counts in reads after a loss
-        (`kvctl_node.replication.bootstrap.rebuild`)."""
+        """Owned or pending partitions that do not count toward reads because of data loss.
+
+        `bootstrap.rebuild` maintains this set.
+        """
         self.gaining: set[int] = set()
-        """Partitions that are only being filled
-        (`kvctl_node.replication.bootstrap.rebuild`)."""
+        """Pending partitions that are still streaming. `bootstrap.rebuild` maintains this set."""
         self.doubted = DoubtedCopies(storage)
-        """Keys whose copy replaced a damaged one and proves nothing yet."""
+        """The keys whose record replaced a corrupt one and is not authoritative yet."""
         self.identity = identity
         self.limits = limits
         self._timing = timing
         self._outbox = outbox
         self.shared = SharedCopies()
-        """What all primaries were seen to hold."""
+        """The records that all primaries are known to hold."""
         self.conflicts = Conflicts(storage, merkle.partitions, outbox)
         self.conflicted = self.conflicts.keys
         self._first_stamp_ms = 0
-        """When this process first minted a version. Older ones may be of an earlier life."""
+        """When this process first minted a version. Older ones may predate the restart."""
 
     def witness(self, partition: int, key: bytes) -> tuple[Record | None, bool]:
-        """The copy, and whether it, or its absence, counts toward R. HOT PATH.
+        """Return the record or None, and whether that result counts toward R. HOT PATH.
 
-        A damaged copy does not, nor does one in doubt. Only an owner's missing copy says that a key
-        does not exist.
+        A corrupt or unverified record does not count. A missing record counts only on a primary
+        replica.
         """
         try:
             record = self.storage.get(partition, key)
         except CorruptRecordError:
             if partition not in self.merkle.damaged:
-                self.merkle.on_lost(partition)  # which is how anti-entropy learns of it
+                self.merkle.on_lost(partition)  # this is how anti-entropy finds out
             return None, False
         if record is None and not self._ring.owns(partition):
             return None, False
-        is_filled = partition not in self.unproven and partition not in self.gaining
-        return record, is_filled and key not in self.doubted.keys
+        is_caught_up = partition not in self.unproven and partition not in self.gaining
+        return record, is_caught_up and key not in self.doubted.keys
 
     @property
     def all_authoritative(self) -> bool:
-        """Whether every copy here, and every missing one, is authoritative.
+        """Whether every local read is authoritative, including reads of missing keys.
 
-        Partitions that are being gained are left out: nobody reads them here until they are whole.
+        Bootstrapping partitions are ignored, because they receive no reads until they have caught
+        up.
         """
         return not (self.unproven or self.doubted.keys)
 
     def partitions_in_doubt(self) -> set[int]:
-        """Those of which something may be missing here after a loss: all of it, or single keys."""
+        """Return the partitions that are being rebuilt or that contain an unverified key."""
         return self.unproven.union(map(self._ring.map.partition_of, self.doubted.keys))
 
     def readable(self, partition: int, key: bytes) -> Record | None:
-        """The copy, or None if there is none or it is damaged: a repair treats both the same."""
+        """Return the record, or None if it is missing or corrupt. Repair treats both alike."""
         try:
             return self.storage.get(partition, key)
         except CorruptRecordError:
             return None
 
     def apply(self, partition: int, key: bytes, content: bytes, recent: bytes) -> Record:
-        """Merge another replica's object into the copy; returns the copy as it is now.
+        """Merge another replica's object into the local record, and return the result.
 
-        Raises `ProtocolError` on bytes that are no object.
+        Raise `ProtocolError` if the object is malformed.
         """
         local = self.read_or_lose(partition, key)
         return self.merge_into(local, partition, (key, content, recent, b"", 0))
 
     def merge_into(self, local: Record | None, partition: int, put: ObjectPut) -> Record:
-        """`apply`, for a caller that has just read the copy: `local`. HOT PATH.
+        """Merge a put into `local`, a record that the caller has just read. HOT PATH.
 
-        A copy whose digest is the put's `base` is in the very state that the coordinator started
-        from, so the put's result is taken as it is; and so are the requests it remembers, if theirs
-        is `base_recent`.
+        If the local digest equals the put's `base`, the coordinator started from the same state, so
+        the put's object is stored without a merge. Likewise, its idempotency records are stored
+        unchanged if the local ones match `base_recent`.
         """
         key, content, recent, base, base_recent = put
         if local is None:
@@ -176,23 +178,26 @@ class Replica:
         return record
 
     def overwrite(self, partition: int, put: ClientPut, stamp_ms: int) -> Minted | None:
-        """`mint` a version that supersedes all that the copy has seen.
+        """Mint a version that supersedes everything in the local record.
 
-        None if the other replicas have to be asked first: the copy proves nothing, or the request
-        may have been applied to it already.
+        Return None if the other replicas must be read first, because the local record is not
+        authoritative or the request may already have been applied.
         """
-        local, counts = self.witness(partition, put.key)
-        if not counts or (local is not None and mentions(local.recent, put.client, put.sequence)):
+        local, is_authoritative = self.witness(partition, put.key)
+        if not is_authoritative or (
+            local is not None and mentions(local.recent, put.client, put.sequence)
+        ):
             return None
         return self._mint_on(local, partition, put, None, stamp_ms)
 
     def mint(
         self, partition: int, put: ClientPut, seen: CausalContext | None, stamp_ms: int
     ) -> Minted:
-        """Store a put as a new version of the copy, which supersedes what `seen` covers.
+        """Store a put as a new version that supersedes the versions covered by `seen`.
 
-        `seen` None: everything the copy has seen. Raises `OverloadedError` (nothing stored) if the
-        key would have too many siblings, or too large ones.
+        If `seen` is None, the put supersedes everything in the local record. Raise
+        `OverloadedError` without storing anything if the siblings would exceed the count or size
+        limit.
         """
         return self._mint_on(self.read_or_lose(partition, put.key), partition, put, seen, stamp_ms)
 
@@ -223,13 +228,13 @@ class Replica:
         if len(minted.context.vector) > self.limits.clock_entries:
             minted = self._truncate(key, minted, actor, base.digest)
         if seen is None or seen is stored.context:
-            answer = minted.context
+            client_context = minted.context
         else:
-            answer = seen.with_dot(write.actor, write.counter, stamp_ms)
-        return self.store_minted(partition, key, local, minted, write, stamp_ms, answer)
+            client_context = seen.with_dot(write.actor, write.counter, stamp_ms)
+        return self.store_minted(partition, key, local, minted, write, stamp_ms, client_context)
 
     def _check_limits(self, siblings: int, size_bytes: int) -> None:
-        """Raises `OverloadedError` for a record of too many siblings, or of too large ones."""
+        """Raise `OverloadedError` if a record's siblings exceed the count or size limit."""
         limits = self.limits
         if siblings <= limits.siblings_max and size_bytes <= limits.record_bytes_max:
             return
@@ -254,21 +259,20 @@ class Replica:
         stamp_ms: int,
         answer: CausalContext,
     ) -> Minted:
-        """Put an object in the place of the copy `local`, and remember the request of its new
-        version, `write`."""
+        """Replace `local` with `minted`, adding an idempotency record for its new `write`."""
         base, content = local or NO_COPY, encode_object(minted)
-        remembered = self._remember(key, base.recent, write, stamp_ms)
-        recent = encode_recent(remembered)
+        requests = self._remember(key, base.recent, write, stamp_ms)
+        recent = encode_recent(requests)
         record = Record(content, digest_of(content), recent, write.actor, base.hints)
         self.store(partition, key, local, record, minted)
         may_shrink = (
-            len(remembered.applied) >= PER_CLIENT
+            len(requests.applied) >= PER_CLIENT
             or len(minted.context.vector) >= self.limits.clock_entries
         )
         return Minted(record, write.dot, minted.versions_left, answer, base, may_shrink)
 
     def _remember(self, key: bytes, recent: bytes, write: Sibling, stamp_ms: int) -> RecentRequests:
-        """The requests of a copy with one more, and without those that may be forgotten."""
+        """Return a key's idempotency records with `write` added and evictable entries removed."""
         before, entries_max = decode_recent(recent), self.limits.recent_requests_max
         self._first_stamp_ms = self._first_stamp_ms or stamp_ms
         if len(before.applied) >= HARD_CAP_FACTOR * entries_max:
@@ -284,21 +288,21 @@ class Replica:
             write.attempt,
             write.basis,
         )
-        settled: Collection[Applied] = ()
+        stable: Collection[Applied] = ()
         if len(before.applied) >= PER_CLIENT:
-            settled = self.shared.settled_requests(key, recent, before)
-        remembered = before.with_request(
+            stable = self.shared.settled_requests(key, recent, before)
+        updated = before.with_request(
             applied,
             entries_max=entries_max,
             retry_window_ms=self._timing.retry_window_ms,
-            settled=settled,
+            settled=stable,
         )
-        if settled is not before.applied and len(remembered.applied) <= len(before.applied):
-            self._tell_forgotten(key, {*before.applied}.difference(remembered.applied, settled))
-        return remembered
+        if stable is not before.applied and len(updated.applied) <= len(before.applied):
+            self._tell_forgotten(key, {*before.applied}.difference(updated.applied, stable))
+        return updated
 
     def _tell_forgotten(self, key: bytes, forgotten: Collection[Applied]) -> None:
-        """Requests went, though a copy may be left that does not know them."""
+        """Log the eviction of idempotency records that some replica may not have seen yet."""
         if forgotten:
             self._outbox.record(
                 "requests_forgotten", key=key.decode("utf-8", "replace"), count=len(forgotten)
@@ -307,7 +311,7 @@ class Replica:
     def store(
         self, partition: int, key: bytes, local: Record | None, record: Record, stored: StoredObject
     ) -> None:
-        """Put a record, whose content is `stored`, in the place of the copy `local`. HOT PATH."""
+        """Replace `local` with `record`, whose decoded content is `stored`. HOT PATH."""
         if len(stored.context.vector) >= self.limits.clock_entries:
             note_full_clock(self.storage, stored.context)
         if len(stored.siblings) > 1 or self.conflicted:
@@ -318,7 +322,7 @@ class Replica:
     def store_new(
         self, placed: PlacedKeys, records: Sequence[Record], objects: Sequence[StoredObject]
     ) -> None:
-        """`store` for different keys of which nothing is here. HOT PATH."""
+        """Store records for distinct keys that do not exist locally yet. HOT PATH."""
         entries_max, conflicted = self.limits.clock_entries, self.conflicted
         for key, stored in zip(placed.keys, objects, strict=True):
             if len(stored.context.vector) >= entries_max:
@@ -331,11 +335,11 @@ class Replica:
     def adopt(
         self, partition: int, key: bytes, merged: StoredObject, recent: RecentRequests
     ) -> Record:
-        """Merge what a quorum was found to hold, so that it can be replicated from here."""
+        """Merge the result of a quorum read locally, so that this node can replicate it."""
         return self.apply(partition, key, encode_object(merged), encode_recent(recent))
 
     def forget(self, partition: int, key: bytes) -> None:
-        """Drop the copy. If it minted dots in the current epoch, a new epoch begins first."""
+        """Drop a record, first starting a new actor epoch if it minted dots in the current one."""
         record = self.read_or_lose(partition, key)
         if record is not None and record.my_actor == self.identity.actor:
             self.identity.raise_actor_epoch(self.storage)
@@ -346,9 +350,10 @@ class Replica:
         self.merkle.on_change(partition, key, record, None)
 
     def read_or_lose(self, partition: int, key: bytes) -> Record | None:
-        """The copy; a damaged one is given up, under a new epoch, since its counters are gone.
+        """Return the record that a write will replace, or None if it is missing or corrupt.
 
-        What takes its place is doubted, since it may be older.
+        The counters of a corrupt record are lost, so a new actor epoch starts. The key also becomes
+        unverified, because the replacement may be older than the lost record.
         """
         try:
             return self.storage.get(partition, key)
@@ -378,7 +383,7 @@ class Replica:
 
     def _truncate(self, key: bytes, minted: StoredObject, actor: str, base: bytes) -> StoredObject:
         shared_by_all = self.shared.is_everywhere(key, base)
-        shortened, dropped = truncate_context(
+        pruned, dropped = truncate_context(
             minted,
             own_actor=actor,
             entries_max=self.limits.clock_entries,
@@ -391,4 +396,4 @@ class Replica:
                 dropped=[f"{name}:{counter}" for name, counter, _ in dropped],
                 forced=not shared_by_all,
             )
-        return shortened
+        return pruned

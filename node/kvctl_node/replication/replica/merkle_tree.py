@@ -1,25 +1,25 @@
-"""The Merkle tree of one node: what it holds, summed up so that two nodes can compare by hashes.
+"""A node's Merkle tree, which summarizes its records so that replicas can compare hashes.
 
-Every partition has 64 leaves. A leaf is the XOR of a 128-bit hash of (key, digest) over all keys
-that fall into it, so a write changes exactly one leaf, at the cost of two hashes, whatever else the
-leaf holds. The digest of a record covers the causal context and all siblings, so equal leaves mean
-equal versions. The hash of a partition is the XOR of its leaves, kept up to date by the same write.
-The nodes above are computed when somebody asks (`merkle_pair`).
+Every partition has 64 leaves. A leaf is the XOR of a 128-bit hash of (key, digest) over all its
+keys, so a write updates exactly one leaf at the cost of two hashes, regardless of the leaf's size.
+A record's digest covers the causal context and all siblings, so equal leaves imply equal versions.
+A partition's hash is the XOR of its leaves and is updated by the same write. Higher levels are
+computed on demand (`anti_entropy.merkle_pair`).
 
     partition  ──▶ XOR of its 64 leaves
       leaf     ──▶ XOR of MurmurHash3(digest + key), 128 bits
         key    ──▶ read from storage only once the leaf is known to differ
 
-Leaves live in memory and are built from storage in the background, in slices (keeping them on disk
-would cost every turn more than the rebuild costs once). While a partition is being read, writes
-*before* the cursor are added to the draft as well; those after it are left out, because the scan is
-going to see them. A full rebuild now and then reads every record's checksum: a damaged partition is
-found that way long before anybody reads it.
+Leaves are kept in memory and built from storage in background slices, because persisting them in
+every turn would cost more than rebuilding them once. While a partition is being scanned, writes
+*before* the cursor are also applied to the draft. Writes after the cursor are not, because the scan
+will see them. A periodic full rebuild verifies every record's checksum, which detects corruption
+long before a client reads the data.
 
-Invariants: a built partition's leaves equal their recomputation from storage; a partition is built,
-damaged, or in the queue to be built.
+Invariants: the leaves of a built partition equal their recomputation from storage, and every
+partition is built, corrupt, or queued to be built.
 
-Source: Merkle, "A Digital Signature Based on a Conventional Encryption Function", CRYPTO 1987;
+Sources: Merkle, "A Digital Signature Based on a Conventional Encryption Function", CRYPTO 1987;
 DeCandia et al., "Dynamo", SOSP 2007, section 4.7, for their use in anti-entropy.
 """
 
@@ -37,7 +37,7 @@ from kvctl_node.ring.partitioner import LEAF_SHIFT, LEAVES_PER_PARTITION, Placed
 
 HASH_BYTES = 16
 SLICE_BYTES_MAX = 1024 * 1024
-"""Content read by one slice of a build, at most, after its first record."""
+"""The most content that one build slice reads, although it always reads at least one record."""
 
 _NOWHERE = Position(-1, b"")
 _DAMAGED_HASH = b"\xff" * HASH_BYTES
@@ -45,20 +45,20 @@ _hash_of = mmh3.mmh3_x64_128_uintdigest
 
 
 class PartitionLeaves:
-    """The leaves of one partition, and how much is in it."""
+    """The leaves of one partition, with its key and byte counts."""
 
     def __init__(self) -> None:
-        # One integer for each leaf, and a list: nothing else in Python takes a XOR as quickly.
+        # A list with one integer per leaf is the fastest structure to XOR into in Python.
         self.leaves = [0] * LEAVES_PER_PARTITION
         self.keys = 0
         self.deletes = 0
-        """How many of the keys are deleted ones, which are remembered."""
+        """How many of the keys are deleted and remain only as tombstones."""
         self.content_bytes = 0
         self.sum = 0
         """The XOR of all leaves."""
 
     def swap(self, key: bytes, old: Record | None, new: Record | None) -> None:
-        """Take the old record of a key out of its leaf and put the new one in. HOT PATH."""
+        """Replace a key's old record with its new one in the leaf and the counts. HOT PATH."""
         change = 0
         if old is None:
             self.keys += 1
@@ -75,52 +75,58 @@ class PartitionLeaves:
             change ^= _hash_of(new.digest + key)
             self.content_bytes += len(new.content)
             self.deletes += is_deleted(new.content)
-        self.leaves[hash_of(key)[1] >> LEAF_SHIFT] ^= change  # `leaf_of`, without a call
+        self.leaves[hash_of(key)[1] >> LEAF_SHIFT] ^= change  # `leaf_of`, inlined
         self.sum ^= change
 
 
 _EMPTY = PartitionLeaves()
-"""Never changed."""
+"""A shared empty instance that must never be modified."""
 
 
 class MerkleTree:
-    """The leaves of all partitions a node holds anything of."""
+    """The Merkle leaves of all partitions in which this node has records."""
 
     def __init__(self, partitions: int) -> None:
         self.partitions = partitions
         self.damaged: set[int] = set()
-        """Partitions whose records cannot all be read."""
+        """The partitions that contain unreadable records."""
         self.drifted: list[int] = []
-        """Partitions that a rebuild found to differ from what their leaves said; for events."""
+        """The partitions whose rebuilt leaves differed from the maintained ones, to be logged."""
         self._leaves: defaultdict[int, PartitionLeaves] = defaultdict(PartitionLeaves)
-        """Of the built partitions in which something is held, or was."""
+        """The leaves of each built partition that has or had records."""
         self._unbuilt = set(range(partitions))
         self._queue: deque[tuple[int, int]] = deque()
         self._cursor = _NOWHERE
-        """Where the build goes on; everything before it, within the range, was read."""
+        """The next position to scan. Everything before it in the current range has been read."""
         self._stop = 0
         self._draft = PartitionLeaves()
-        """What was read of the cursor's partition."""
+        """The partial leaves of the partition under the cursor."""
 
     # ------------------------------------------------------------ writes
 
     def on_change(self, partition: int, key: bytes, old: Record | None, new: Record | None) -> None:
-        """A copy is replaced, made (`old` None) or dropped (`new` None), in this very turn."""
+        """Apply a record's update, creation (`old` is None) or removal (`new` is None).
+
+        Call this in the same turn as the storage write.
+        """
         if partition not in self._unbuilt:
             self._leaves[partition].swap(key, old, new)
         if partition == self._cursor.partition and key < self._cursor.key:
             self._draft.swap(key, old, new)
 
     def on_new(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
-        """`on_change` for copies of keys of which nothing was here. HOT PATH."""
+        """Add a batch of records for keys that did not exist locally. HOT PATH."""
         keys, hashes, partitions = placed
         if self._unbuilt or self._cursor.partition in partitions:
             for partition, key, record in zip(partitions, keys, records, strict=True):
                 self.on_change(partition, key, None, record)
             return
-        known, rows = self._leaves, zip(partitions, keys, hashes, records, strict=True)
+        leaves_by_partition, rows = (
+            self._leaves,
+            zip(partitions, keys, hashes, records, strict=True),
+        )
         for partition, key, (_, second), record in rows:
-            leaves = known[partition]
+            leaves = leaves_by_partition[partition]
             change = _hash_of(record.digest + key)
             leaves.keys += 1
             leaves.deletes += is_deleted(record.content)
@@ -129,7 +135,7 @@ class MerkleTree:
             leaves.sum ^= change
 
     def on_lost(self, partition: int) -> None:
-        """A record of the partition is damaged: its part of the leaf is unknown, read all again."""
+        """Discard and rescan a partition's leaves, because a corrupt record's hash is unknown."""
         self._forget(partition)
         if partition == self._cursor.partition:
             self._go_to(partition)
@@ -139,19 +145,19 @@ class MerkleTree:
     # ------------------------------------------------------------ building
 
     def read_again(self, first: int, stop: int) -> None:
-        """Queue the partitions first <= p < stop; what was built of them stays in use meanwhile."""
+        """Queue the partitions first <= p < stop. Their current leaves stay in use meanwhile."""
         if (first, stop) not in self._queue:
             self._queue.append((first, stop))
 
     @property
     def building(self) -> bool:
-        """Whether `build_slice` has something to do."""
+        """Whether `build_slice` has work to do."""
         return self._cursor is not _NOWHERE or bool(self._queue)
 
     def build_slice(self, storage: StorageEngine, keys_max: int) -> Sequence[StoredEntry]:
-        """Read at most `keys_max` records on, and install the partitions that are complete.
+        """Scan up to `keys_max` more records, and install the completed partitions.
 
-        Returns what was read.
+        Return the entries that were read.
         """
         if self._cursor is _NOWHERE:
             if not self._queue:
@@ -176,12 +182,15 @@ class MerkleTree:
         return page.entries
 
     def _go_to(self, partition: int) -> None:
-        """Begin to read a partition, unless the range ends before it."""
+        """Move the cursor to the start of a partition, or stop if it is past the queued range."""
         self._cursor = Position(partition, b"") if partition < self._stop else _NOWHERE
         self._draft = PartitionLeaves()
 
     def _install_before(self, partition: int) -> None:
-        """Everything before it was read: the draft, and nothing of those after that."""
+        """Install all partitions from the cursor up to `partition`.
+
+        The first one gets the draft, and the rest are empty.
+        """
         for complete in range(self._cursor.partition, partition):
             self._install(complete, self._draft)
             self._go_to(complete + 1)
@@ -192,56 +201,56 @@ class MerkleTree:
             self.drifted.append(partition)
         if read.keys:
             self._leaves[partition] = read
-        self._unbuilt -= {partition}  # unlike `discard`, it shrinks the set: lookups stay quick
+        self._unbuilt -= {partition}  # unlike `discard`, this shrinks the set for fast lookups
         self.damaged.discard(partition)
 
     def _forget(self, partition: int) -> None:
         self._leaves.pop(partition, None)
         self._unbuilt.add(partition)
 
-    # ------------------------------------------------------------ reading
+    # ------------------------------------------------------------ queries
 
     def is_ready(self, partitions: tuple[int, ...]) -> bool:
-        """Whether every one of them was built, or is known to be damaged."""
+        """Return whether each of these partitions is either built or known to be corrupt."""
         return not self._unbuilt or (self._unbuilt - self.damaged).isdisjoint(partitions)
 
     def is_empty(self, partition: int) -> bool:
-        """Whether nothing is held of the partition, for certain."""
+        """Return whether the partition is known to have no records."""
         return partition not in self._unbuilt and not self._leaves.get(partition, _EMPTY).keys
 
     def partition_hash(self, partition: int) -> bytes:
-        """The XOR of the partition's leaves, 16 bytes; equal to no other while it is damaged."""
+        """Return the 16-byte XOR of a partition's leaves, or a sentinel if it is corrupt."""
         if partition in self.damaged:
             return _DAMAGED_HASH
         return self._leaves.get(partition, _EMPTY).sum.to_bytes(HASH_BYTES, "little")
 
     def leaf_bytes(self, partition: int) -> bytes:
-        """The 64 leaves of a partition, 16 bytes each."""
+        """Return the 64 leaves of a partition, at 16 bytes each."""
         leaves = self._leaves.get(partition, _EMPTY).leaves
         return b"".join([leaf.to_bytes(HASH_BYTES, "little") for leaf in leaves])
 
     def content_bytes(self, partitions: tuple[int, ...]) -> int:
-        """Bytes of keys and contents in these partitions: what a full copy would have to move."""
-        return sum(one.content_bytes for one in self._held(partitions))
+        """Return the key and content bytes in these partitions, which a full copy would send."""
+        return sum(leaves.content_bytes for leaves in self._held(partitions))
 
     def keys_in(self, partitions: Iterable[int]) -> int:
-        """Keys in these partitions, deleted ones included, as far as they were built."""
-        return sum(one.keys for one in self._held(partitions))
+        """Count the keys, including tombstones, in those of the partitions that are built."""
+        return sum(leaves.keys for leaves in self._held(partitions))
 
     def undeleted_in(self, partitions: Iterable[int]) -> int:
-        """Keys in these partitions that are not deleted, as far as they were built."""
-        return sum(one.keys - one.deletes for one in self._held(partitions))
+        """Count the keys, excluding tombstones, in those of the partitions that are built."""
+        return sum(leaves.keys - leaves.deletes for leaves in self._held(partitions))
 
     def key_count(self) -> int:
-        """Keys in all partitions built so far."""
+        """Return the number of keys in all partitions built so far."""
         return self.keys_in(range(self.partitions))
 
     def key_estimate(self, partitions: Sequence[int], stored: int) -> int:
-        """Keys in these partitions, without deleted ones: exact once everything is built.
+        """Estimate the live keys in these partitions. The result is exact once all are built.
 
-        Until then those not built are taken to hold as much as the others. `stored`, what storage
-        counts, is an upper bound: older records and marks of dropped copies stay in its tables for
-        a while.
+        Until then, the count is extrapolated from the built partitions. `stored`, the storage
+        engine's count, is an upper bound, because SSTables retain superseded records and drop
+        markers for a while.
         """
         built = len(partitions) - len(self._unbuilt.intersection(partitions))
         if built == len(partitions):
@@ -251,11 +260,11 @@ class MerkleTree:
         return min(stored, round(self.undeleted_in(partitions) * len(partitions) / built))
 
     def _held(self, partitions: Iterable[int]) -> Iterable[PartitionLeaves]:
-        """The leaves of those of these partitions in which something is held."""
+        """Return the leaves of each of these partitions that has any."""
         return filter(None, map(self._leaves.get, partitions))
 
     def check_invariants(self, storage: StorageEngine) -> None:
-        """Assert that built partitions equal their recomputation; reads everything, for tests."""
+        """Assert that built partitions match a full recomputation. This is slow and for tests."""
         assert self._unbuilt.isdisjoint(self._leaves)
         fresh = MerkleTree(self.partitions)
         fresh.read_again(0, self.partitions)

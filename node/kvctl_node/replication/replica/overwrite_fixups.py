@@ -1,10 +1,10 @@
-"""What a coordinator corrects in its own copy after it has stored a put there.
+"""Corrections that a coordinator makes to its local record after storing an overwrite.
 
-An overwrite is stored before the other replicas have said what they held. Their reports may show
-that it must supersede more: then it gets a second dot (`replace`). Or they show that the request
-had been applied before: then the new version is taken back (`retract`). If too few answer, the
-client may send the request again to others, who do not know it: so it is remembered for longer
-(`remember_unanswered`).
+An overwrite is stored before the other replicas report what they held. If their reports show that
+it must supersede more versions, it gets a second dot (`reissue_version`). If they show that the
+request had already been applied, the new version is retracted (`retract_version`). If too few
+replicas respond, the client may retry on nodes that have not seen the request, so its idempotency
+record is kept longer (`pin_idempotency_record`).
 """
 
 from __future__ import annotations
@@ -35,20 +35,20 @@ def replace(
     seen: CausalContext,
     now: Instant,
 ) -> Minted | None:
-    """Give a write of this copy, known as `dot`, a second dot that supersedes `known` as well.
+    """Give the write at `dot` a second dot that also supersedes `known`.
 
-    `seen`: what the client may be told it has seen so far. None if the write was superseded
-    meanwhile, here or in `known`.
+    `seen` is the causal context owed to the client so far. Return None if the write has been
+    superseded in the meantime, either locally or in `known`.
     """
     local = replica.read_or_lose(partition, key)
     if local is None:
         return None
     stored, stamp_ms = decode_object(local.content), now.wall_ms
-    if dot not in [one.dot for one in stored.siblings] or has_ended(known, dot):
+    if dot not in [sibling.dot for sibling in stored.siblings] or has_ended(known, dot):
         return None
     replaced, write = replace_version(stored, dot, known, stamp_ms=stamp_ms)
-    answer = seen.union(known.context).with_dot(write.actor, write.counter, stamp_ms)
-    return replica.store_minted(partition, key, local, replaced, write, stamp_ms, answer)
+    client_context = seen.union(known.context).with_dot(write.actor, write.counter, stamp_ms)
+    return replica.store_minted(partition, key, local, replaced, write, stamp_ms, client_context)
 
 
 def retract(
@@ -62,40 +62,42 @@ def retract(
     applied: Dot,
     given: CausalContext,
 ) -> Minted | None:
-    """Take back a version minted for a request that had been applied already, as `known` shows.
+    """Retract the version at `dot`, because `known` shows that its request was already applied.
 
-    Returns the earlier version, `applied`, with all that came of it, to be replicated. `given`: the
-    context that came with the request. None if the new version is not alive here any more, or if it
-    superseded something of the copy `base` that is not known to have ended otherwise.
+    Return the earlier version, `applied`, merged with everything that followed it, ready to be
+    replicated. `given` is the request's causal context. Return None if the new version is no longer
+    live here, or if it superseded a version in `base` that `known` has not also superseded.
     """
     local = replica.read_or_lose(partition, key)
     if local is None:
         return None
     stored = decode_object(local.content)
-    others = tuple(one for one in stored.siblings if one.dot != dot)
-    alive = {one.dot for one in known.siblings}
+    others = tuple(sibling for sibling in stored.siblings if sibling.dot != dot)
+    alive = {sibling.dot for sibling in known.siblings}
     superseded = decode_object(base.content).siblings if base.content else ()
     if len(others) == len(stored.siblings) or any(
-        one.dot in alive or not known.context.covers(*one.dot) for one in superseded
+        sibling.dot in alive or not known.context.covers(*sibling.dot) for sibling in superseded
     ):
         return None
-    left = merge_objects(
+    remaining = merge_objects(
         StoredObject(stored.context, others, stored.overtaken),
         known,
         decode_recent(local.recent).applied,
     )
-    content = encode_object(left)
+    content = encode_object(remaining)
     record = structs.replace(local, content=content, digest=digest_of(content))
-    replica.store(partition, key, local, record, left)
-    answer = given.with_dot(applied.actor, applied.counter, 0)
-    return Minted(record, applied, left.versions_left, answer)
+    replica.store(partition, key, local, record, remaining)
+    client_context = given.with_dot(applied.actor, applied.counter, 0)
+    return Minted(record, applied, remaining.versions_left, client_context)
 
 
 def remember_unanswered(
     replica: Replica, partition: int, key: bytes, request: tuple[int, int]
 ) -> None:
-    """Remember until all replicas share it that this request, (client, sequence), was applied here,
-    if it was: its client was not told so."""
+    """Keep a request's idempotency record, if any, until all replicas have it.
+
+    `request` is (client, sequence). The client received no acknowledgment and may retry.
+    """
     local = replica.readable(partition, key)
     if local is None or not replica.storage.accepts_writes():
         return

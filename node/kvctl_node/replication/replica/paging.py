@@ -1,4 +1,4 @@
-"""Going through everything that a node holds, a page at a time, past what is damaged."""
+"""Paged iteration over all local records, skipping corrupt data."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from kvctl_node.ports import Position, StorageEngine, StoredEntry
 
 
 class Page(NamedTuple):
-    """Some records, in order."""
+    """A page of records in storage order."""
 
     entries: Sequence[StoredEntry]
     next: Position | None
-    """Where to go on; None at the end."""
+    """The position of the next page, or None at the end."""
     damaged: bool = False
-    """What comes next cannot be read: then `next` is in the partition after it."""
+    """Whether the data at the start position was unreadable. `next` then skips that partition."""
 
 
 def read_on(
     storage: StorageEngine, start: Position, stop: int, *, keys_max: int, bytes_max: int
 ) -> Page:
-    """The next records of the partitions before `stop`, as `StorageEngine.scan` bounds them."""
-    for end in (stop, start.partition + 1):  # the damage may lie in a later partition
+    """Read the next page before partition `stop`, with the limits of `StorageEngine.scan`."""
+    for end in (stop, start.partition + 1):  # the corruption may be in a later partition
         try:
             page = storage.scan(start, end, limit=keys_max, bytes_max=bytes_max)
         except CorruptRecordError:

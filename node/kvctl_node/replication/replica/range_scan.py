@@ -1,4 +1,4 @@
-"""One page of what this node holds, in (partition, key) order: its part of a scan."""
+"""The replica side of a scan: one page of local records in (partition, key) order."""
 
 from __future__ import annotations
 
@@ -10,59 +10,61 @@ from kvctl_node.ring.partitioner import partition_of
 PAGE_KEYS_MAX = 512
 PAGE_BYTES_MAX = 1024 * 1024
 CONFLICTS_SORTED_MAX = 20_000
-"""With more keys in conflict, a page of all keys is cheaper than to sort these for each page."""
+"""Above this many conflicted keys, scanning all keys is cheaper than sorting them per page."""
 THE_END = Position(-1, b"")
-"""Where a scan goes on, as messages say it, after its last page."""
+"""The position that a reply carries after the last page."""
 
 Entry = tuple[int, bytes, bytes, bytes]
-"""(partition, key, encoded object, its recent requests, encoded)."""
+"""A scan result: (partition, key, encoded object, encoded idempotency records)."""
 
 
 def read_range(replica: Replica, scan: ReplicaScan) -> ReplicaScanReply:
-    """What this node holds from the scan's place on that begins with its prefix.
+    """Return the next page of local records that match the scan's prefix.
 
-    A page may be empty and yet not the end. With `conflicts_only` it may leave out keys whose copy
-    has no siblings. Raises `CorruptRecordError`.
+    An empty page does not imply the end of the scan. With `conflicts_only`, keys without siblings
+    may be omitted. Raise `CorruptRecordError` if a record is unreadable.
     """
-    is_listed = scan.conflicts_only and len(replica.conflicted) <= CONFLICTS_SORTED_MAX
-    read = _read_conflicts if is_listed else _read_all
+    use_conflict_list = scan.conflicts_only and len(replica.conflicted) <= CONFLICTS_SORTED_MAX
+    read = _read_conflicts if use_conflict_list else _read_all
     start, limit = Position(scan.partition, scan.key), min(scan.limit, PAGE_KEYS_MAX)
     entries, after = read(replica, start, scan.prefix, limit)
-    in_doubt = sorted(replica.partitions_in_doubt())
-    unproven = tuple(one for one in in_doubt if after is None or one <= after.partition)
-    return ReplicaScanReply(scan.id, tuple(entries), *(after or THE_END), unproven)
+    all_unverified = sorted(replica.partitions_in_doubt())
+    unverified = tuple(
+        partition for partition in all_unverified if after is None or partition <= after.partition
+    )
+    return ReplicaScanReply(scan.id, tuple(entries), *(after or THE_END), unverified)
 
 
 def _read_all(
     replica: Replica, start: Position, prefix: bytes, limit: int
 ) -> tuple[list[Entry], Position | None]:
-    """A page, and where to go on."""
+    """Return a page of records and the position of the next page."""
     page = replica.storage.scan(
         start, replica.merkle.partitions, prefix=prefix, limit=limit, bytes_max=PAGE_BYTES_MAX
     )
-    found = [
+    entries = [
         (partition, key, record.content, record.recent) for partition, key, record in page.entries
     ]
-    return found, page.next
+    return entries, page.next
 
 
 def _read_conflicts(
     replica: Replica, start: Position, prefix: bytes, limit: int
 ) -> tuple[list[Entry], Position | None]:
-    """The same of the keys that are known to have siblings: no other record is read."""
-    places = sorted(
-        place
+    """Return a page and the next position, reading only the keys known to have siblings."""
+    positions = sorted(
+        position
         for key in replica.conflicted
         if key.startswith(prefix)
-        and (place := Position(partition_of(key, replica.merkle.partitions), key)) >= start
+        and (position := Position(partition_of(key, replica.merkle.partitions), key)) >= start
     )
-    found: list[Entry] = []
+    entries: list[Entry] = []
     total_bytes = 0
-    for place in places:
-        if len(found) == limit or total_bytes >= PAGE_BYTES_MAX:
-            return found, place
-        record = replica.storage.get(*place)
+    for position in positions:
+        if len(entries) == limit or total_bytes >= PAGE_BYTES_MAX:
+            return entries, position
+        record = replica.storage.get(*position)
         if record is not None:
-            found.append((*place, record.content, record.recent))
+            entries.append((*position, record.content, record.recent))
             total_bytes += len(record.content) + len(record.recent)
-    return found, None
+    return entries, None

@@ -1,10 +1,11 @@
-"""What this node has forgotten, by its own durable account.
+"""Durable watermarks for the history that this node has discarded.
 
-* Deleted keys, with their history (`tombstone_reaping`).
-* The oldest entries of long clocks (`causality.truncation`).
+* Deleted keys, removed by tombstone GC (`replication.tombstone_gc`).
+* The oldest entries of long vector clocks (`causality.pruning`).
 
-A copy that only these had covered would come back as if it were new. So an old disk that is put
-back is screened by this (`kvctl_node.replication.bootstrap.stale_disk_scrub`).
+A record that only the discarded history superseded would reappear as a new version. The stale-disk
+scrub (`bootstrap.stale_disk_scrub`) uses these watermarks to remove such records from a restored
+disk.
 """
 
 from __future__ import annotations
@@ -17,28 +18,29 @@ _SHORTENED_THROUGH = "shortened_through"
 
 
 def reaped_through_ms(storage: StorageEngine) -> int:
-    """No key that this node owns was ever reaped if its last write was younger; 0: none at all.
+    """Return the reap watermark: no key that was last written later has been reaped.
 
-    Whoever reaps notes it. Whoever becomes an owner later takes it over from those who were.
+    The value is 0 if nothing has been reaped. A node advances the watermark when it reaps, and a
+    new replica adopts it from its streaming sources.
     """
     return int(storage.metadata(_REAPED_THROUGH) or b"0")
 
 
 def note_reaped(storage: StorageEngine, through_ms: int) -> None:
-    """Keys whose last write was that old may have been reaped. Durable with this turn."""
+    """Record that keys last written up to `through_ms` may be reaped, durably with this turn."""
     if through_ms > reaped_through_ms(storage):
         storage.set_metadata(_REAPED_THROUGH, str(through_ms).encode())
 
 
 def shortened_through_ms(storage: StorageEngine) -> int:
-    """No younger entry ever left a clock that this node stored; 0: none at all."""
+    """Return the prune watermark: no later entry was pruned from a local clock. 0 means none."""
     return int(storage.metadata(_SHORTENED_THROUGH) or b"0")
 
 
 def note_full_clock(storage: StorageEngine, context: CausalContext) -> None:
-    """A clock at its limit may have been shortened: by what is older than its oldest entry.
+    """Record that a full vector clock may have lost entries older than its oldest one.
 
-    Durable with this turn.
+    The update is durable with this turn.
     """
     through_ms = oldest_ms(context)
     if through_ms > shortened_through_ms(storage):
@@ -46,10 +48,10 @@ def note_full_clock(storage: StorageEngine, context: CausalContext) -> None:
 
 
 def youngest_ms(context: CausalContext) -> int:
-    """The stamp of the last write that a context has seen, 0 for the empty one."""
+    """Return the timestamp of the latest write in a causal context, or 0 if it is empty."""
     return max((stamp for _, _, stamp in (*context.vector, *context.detached)), default=0)
 
 
 def oldest_ms(context: CausalContext) -> int:
-    """The stamp of the oldest entry of a context's vector, 0 for the empty one."""
+    """Return the oldest timestamp in a context's vector clock, or 0 if the clock is empty."""
     return min((stamp for _, _, stamp in context.vector), default=0)

@@ -1,6 +1,6 @@
-"""What a node does for other nodes as a replica: merge their copies, and send its own.
+"""The replica's handlers for reads, writes, scans and hints from other nodes.
 
-Acknowledgements are sent after the turn's commit, so "stored" always means durable.
+Acknowledgments are sent after the turn's commit, so an acknowledged write is always durable.
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.topology.active import RingInForce
 
 Testimony = tuple[ReplicaState, bytes, bytes]
-"""(state, content, recent requests), as `ReplicaGetReply` and `ReplicaPutReport` say it."""
+"""The (state, content, idempotency records) of a `ReplicaGetReply` or `ReplicaPutReport`."""
 
 
 class ReplicaService:
-    """Answers the requests of coordinators, and of those who bring hints home."""
+    """The handlers for requests from coordinators and for hinted handoff deliveries."""
 
     def __init__(
         self,
@@ -60,8 +60,10 @@ class ReplicaService:
         self._clock = clock
         self._storage = replica.storage
         self.stale_requests = 0
-        """Requests past their deadline, not acted on, since nobody waits for them any more.
-        A node that was paused finds its queues full of such."""
+        """The number of requests skipped because their deadline had passed.
+
+        A node that resumes after a pause finds many such requests in its queues.
+        """
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {
@@ -76,77 +78,80 @@ class ReplicaService:
         }
 
     def refuse(self, peer: str, message_id: int, kind: FailureKind, reason: str) -> None:
-        """Say that something was definitely not done."""
+        """Tell a peer that its request was definitely not applied."""
         self._outbox.send(peer, ReplicaRefused(message_id, kind, reason))
 
     def on_replica_put(self, sender: str, message: ReplicaPut, now: Instant) -> None:
-        """Merge it, and acknowledge once this turn is durable.
+        """Merge a put, and acknowledge it once this turn is durable.
 
-        Raises `ProtocolError` on bytes that are no object.
+        Raise `ProtocolError` if the object is malformed.
         """
-        key, stands_for = message.key, message.stands_for
+        key, hint_target = message.key, message.stands_for
         if self._refuses_puts(sender, message, now):
             return
-        if stands_for and not self._handoff.has_room():
+        if hint_target and not self._handoff.has_room():
             self.refuse(sender, message.id, FailureKind.OVERLOADED, "hint storage is full")
             return
         partition = self._ring.map.partition_of(key)
         put = (key, message.content, message.recent, message.base, message.base_recent)
-        testimony = self._merge(partition, put)
-        if testimony is None or not message.report:
+        report = self._merge(partition, put)
+        if report is None or not message.report:
             self._outbox.send(sender, ReplicaPutAck(message.id))
         else:
-            self._outbox.send(sender, ReplicaPutReport(message.id, *testimony))
+            self._outbox.send(sender, ReplicaPutReport(message.id, *report))
         if self._outbox.may_tell(now.monotonic_s):
-            self._log_stored(key, sender, stands_for=stands_for)
-        if stands_for:
-            self._handoff.keep([stands_for], partition, key, now, counted=True)
+            self._log_stored(key, sender, stands_for=hint_target)
+        if hint_target:
+            self._handoff.keep([hint_target], partition, key, now, counted=True)
 
     def on_replica_puts(self, sender: str, message: ReplicaPuts, now: Instant) -> None:
-        """Merge all, and acknowledge once this turn is durable."""
+        """Merge a batch of puts, and acknowledge it once this turn is durable."""
         self.on_many_puts(sender, (message,), now)
 
     def on_many_puts(self, sender: str, messages: Sequence[ReplicaPuts], now: Instant) -> None:
-        """Merge the puts of all messages, those of new keys together. HOT PATH.
+        """Merge the puts in all messages, storing the new keys in bulk. HOT PATH.
 
-        Copies that were not those the puts were built on are reported, where that is asked for.
-        Raises `ProtocolError` on bytes that are no object; some of the others are stored then, and
-        nothing is acknowledged.
+        If a message requests reports, each local record that differed from its put's base is
+        reported. Raise `ProtocolError` if an object is malformed. Some of the other puts may be
+        stored in that case, but none is acknowledged.
         """
-        messages = [one for one in messages if not self._refuses_puts(sender, one, now)]
+        messages = [batch for batch in messages if not self._refuses_puts(sender, batch, now)]
         puts = [put for message in messages for put in message.puts]
         placed = self._ring.map.placed([put[0] for put in puts])
         new = self._store_new(puts, placed)
         end = 0
         for message in messages:
             first, end = end, end + len(message.puts)
-            excepted: list[int] = []
-            for at in filterfalse(new.__contains__, range(first, end)):
-                testimony = self._merge(placed.partitions[at], puts[at])
-                if testimony is not None and message.report:
-                    excepted.append(at - first)
-                    self._outbox.send(sender, ReplicaPutReport(message.id, *testimony, at - first))
-            self._outbox.send(sender, ReplicaPutAck(message.id, excepted))
+            reported: list[int] = []
+            for index in filterfalse(new.__contains__, range(first, end)):
+                report = self._merge(placed.partitions[index], puts[index])
+                if report is not None and message.report:
+                    reported.append(index - first)
+                    self._outbox.send(sender, ReplicaPutReport(message.id, *report, index - first))
+            self._outbox.send(sender, ReplicaPutAck(message.id, reported))
 
     def _store_new(self, puts: Sequence[ObjectPut], placed: PlacedKeys) -> set[int]:
-        """Store the puts of keys that are new here and to their coordinator; returns their indices.
+        """Store the puts whose keys are new both here and on the coordinator.
 
-        There is nothing to report of them.
+        Return their indices. These puts need no report.
         """
-        replica, new = self._replica, [at for at, (_, _, _, base, _) in enumerate(puts) if not base]
+        replica, new = (
+            self._replica,
+            [index for index, (_, _, _, base, _) in enumerate(puts) if not base],
+        )
         if not new or not replica.all_authoritative or self._ring.moving:
             return set()
-        held = may_be_held(replica, placed.at(new))
-        new = [at for place, at in enumerate(new) if place not in held]
+        existing = may_be_held(replica, placed.at(new))
+        new = [index for position, index in enumerate(new) if position not in existing]
         if new:
-            _, contents, recents, _, _ = zip(*[puts[at] for at in new], strict=True)
+            _, contents, recents, _, _ = zip(*[puts[index] for index in new], strict=True)
             apply_new(replica, placed.at(new), contents, recents)
         return set(new)
 
     def on_relayed_put(self, _: str, message: RelayedPut, now: Instant) -> None:
-        """A put from another data center: pass it on to the other owners here, and store it.
+        """Store a put from another data center, and forward it to the other local replicas.
 
-        Whoever coordinates it counts the answers, which go to it from each of us.
+        Each replica responds directly to the coordinator, which counts the acknowledgments.
         """
         put, origin = message.put, message.origin
         if message.onward:
@@ -157,7 +162,7 @@ class ReplicaService:
             self.on_replica_puts(origin, put, now)
 
     def _refuses_puts(self, sender: str, message: ReplicaPut | ReplicaPuts, now: Instant) -> bool:
-        """Whether nothing may be stored now; whoever asked is told."""
+        """Reject the puts and return True if they have expired or storage cannot accept writes."""
         if self._clock.is_over(message.deadline_ms, now):
             self.stale_requests += len(message.puts) if type(message) is ReplicaPuts else 1
             self.refuse(sender, message.id, FailureKind.UNAVAILABLE, "deadline exceeded")
@@ -168,27 +173,31 @@ class ReplicaService:
         return False
 
     def _merge(self, partition: int, put: ObjectPut) -> Testimony | None:
-        """Merge; if the copy was not the one the put was built on, say what it was. HOT PATH."""
+        """Merge a put. Return a report unless the record was authoritative and equal to the base.
+
+        HOT PATH.
+        """
         replica, (key, content, recent, base, _) = self._replica, put
-        record, counts = replica.witness(partition, key)
-        if record is None and not counts:  # and perhaps damaged
+        record, is_authoritative = replica.witness(partition, key)
+        if record is None and not is_authoritative:  # the record may be corrupt
             replica.apply(partition, key, content, recent)
         else:
             replica.merge_into(record, partition, put)
-        if counts and (record or NO_COPY).digest == base:
+        if is_authoritative and (record or NO_COPY).digest == base:
             return None
-        return testimony_of(record, counts=counts)
+        return testimony_of(record, counts=is_authoritative)
 
     def on_handoff_put(self, sender: str, message: HandoffPut, now: Instant) -> None:
-        """A write that this node has missed: merge it, and acknowledge once this turn is durable.
+        """Merge a hinted write, and acknowledge it once this turn is durable.
 
-        What is not to stay here is not taken: its holder looks for those who will own the key.
+        A record that will not belong on this node is ignored, and its holder redirects the hint to
+        the new replicas.
         """
         key, content, recent = message.key, message.content, message.recent
         partition, holder = self._ring.map.partition_of(key), message.origin or sender
         if message.onward:
-            passed_on = replace(message, onward=(), origin=sender)
-            self._outbox.send_to_all(message.onward, passed_on)
+            forwarded = replace(message, onward=(), origin=sender)
+            self._outbox.send_to_all(message.onward, forwarded)
         if not self._storage.accepts_writes():
             return
         if message.target:
@@ -204,30 +213,34 @@ class ReplicaService:
     def _log_stored(
         self, key: bytes, sender: str, *, stands_for: str = "", was_hint: bool = False
     ) -> None:
-        """Record the event `copy_stored`."""
-        said = {"stands_for": stands_for} if stands_for else {"was_hint": True} if was_hint else {}
-        self._outbox.record("copy_stored", key=key.decode("utf-8", "replace"), peer=sender, **said)
+        """Log a `copy_stored` event."""
+        fields = (
+            {"stands_for": stands_for} if stands_for else {"was_hint": True} if was_hint else {}
+        )
+        self._outbox.record(
+            "copy_stored", key=key.decode("utf-8", "replace"), peer=sender, **fields
+        )
 
     def on_replica_get(self, sender: str, message: ReplicaGet, now: Instant) -> None:
-        """Answer with the copy, or with less where that says as much."""
+        """Respond with the record, or with a short confirmation if the digests match."""
         if self._clock.is_over(message.deadline_ms, now):
             self.stale_requests += 1
             return
-        testimony = self._look(message.key, message.known)
-        if testimony is None:
+        report = self._look(message.key, message.known)
+        if report is None:
             self._outbox.send(sender, ReplicaSame(message.id))
         else:
-            self._outbox.send(sender, ReplicaGetReply(message.id, *testimony))
+            self._outbox.send(sender, ReplicaGetReply(message.id, *report))
 
     def on_replica_gets(self, sender: str, message: ReplicaGets, now: Instant) -> None:
-        """Answer for all, and with the copies of those that are not as known. HOT PATH."""
+        """Respond to a batch of reads, sending only the records that differ. HOT PATH."""
         if self._clock.is_over(message.deadline_ms, now):
             self.stale_requests += len(message.gets)
             return
         read, partition_of = self._storage.get, self._ring.map.partition_of
         authoritative = self._replica.all_authoritative
         except_indices: list[int] = []
-        for at, (key, known) in enumerate(message.gets):
+        for index, (key, known) in enumerate(message.gets):
             if authoritative:
                 try:
                     record = read(partition_of(key), key)
@@ -235,21 +248,21 @@ class ReplicaService:
                     record = None
                 if record is not None and record.digest == known:
                     continue
-            testimony = self._look(key, known)
-            if testimony is not None:
-                except_indices.append(at)
-                self._outbox.send(sender, ReplicaGetReply(message.id, *testimony, at))
+            report = self._look(key, known)
+            if report is not None:
+                except_indices.append(index)
+                self._outbox.send(sender, ReplicaGetReply(message.id, *report, index))
         self._outbox.send(sender, ReplicaSame(message.id, except_indices))
 
     def _look(self, key: bytes, known: bytes) -> Testimony | None:
-        """What to answer of a key: None if the copy counts and is the one known."""
-        record, counts = self._replica.witness(self._ring.map.partition_of(key), key)
-        if counts and record is not None and record.digest == known:
+        """Return a report, or None if the record is authoritative and its digest is `known`."""
+        record, is_authoritative = self._replica.witness(self._ring.map.partition_of(key), key)
+        if is_authoritative and record is not None and record.digest == known:
             return None
-        return testimony_of(record, counts=counts)
+        return testimony_of(record, counts=is_authoritative)
 
     def on_replica_scan(self, sender: str, message: ReplicaScan, now: Instant) -> None:
-        """Answer with a page of what is here."""
+        """Respond with a page of local records."""
         try:
             self._outbox.send(sender, read_range(self._replica, message))
         except CorruptRecordError:
@@ -257,7 +270,7 @@ class ReplicaService:
 
 
 def testimony_of(record: Record | None, *, counts: bool) -> Testimony:
-    """What a witness says of its copy."""
+    """Build a replica's report of a record, or of its absence."""
     if record is None:
         return ReplicaState.ABSENT if counts else ReplicaState.NOT_AUTHORITATIVE, b"", b""
     state = ReplicaState.DIFFERENT if counts else ReplicaState.UNPROVEN

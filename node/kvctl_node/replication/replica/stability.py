@@ -1,14 +1,15 @@
-"""Copies that all N primaries were seen to hold, so that something of them may be forgotten.
+"""Tracking of stable records, which all N primaries hold and whose metadata can be pruned.
 
-Two parts of a record may be shortened only if no older copy can be left anywhere: the clock
-(`causality.truncation`) and the remembered requests (`causality.recent_requests`). An overwriting
-put shows whether all primaries held the same copy, because a replica with another copy reports it
-with its acknowledgement. The coordinator remembers this in memory. If it forgets, the record stays
-longer until the next such put.
+Two parts of a record can be pruned only if no older copy remains anywhere: the vector clock
+(`causality.pruning`) and the idempotency records (`causality.idempotency`). An overwrite reveals
+whether all primaries held the same record, because a replica with a different record reports it in
+its acknowledgment. The coordinator caches that fact in memory. If the cache entry is lost, the
+record merely stays unpruned until the next overwrite.
 
-What is not at a primary may still lie in a hint. So nothing counts while any member keeps a hint,
-or does not answer: members gossip whether they keep any (`kvctl_node.membership`). Source of the
-rule: ours; Riak prunes by size and age alone, and Dynamo has no request ids.
+An older copy can also survive in a hint, so no record is stable while any member holds a hint or is
+unreachable. Members gossip whether they hold hints (`kvctl_node.membership`).
+
+This rule is specific to kvctl. Riak prunes by size and age alone, and Dynamo has no request IDs.
 """
 
 from __future__ import annotations
@@ -22,48 +23,52 @@ from kvctl_node.ports import Record
 
 NOTED_KEYS_MAX: Final = 16384
 COMPARED_FROM: Final = 8
-"""Shorter memories are left as they are unless they are settled as a whole: to tell the settled
-requests from the others takes longer than to keep some more."""
+"""The fewest idempotency records for which stability is checked entry by entry.
+
+A shorter list is pruned only if all of it is stable, because checking individual entries costs more
+than keeping a few extra.
+"""
 
 
 class SharedCopies:
-    """What the node's own puts showed, for the keys that were put last."""
+    """The stable records among the keys that this node has coordinated most recently."""
 
     def __init__(self) -> None:
         self._noted: OrderedDict[bytes, tuple[bytes, bytes]] = OrderedDict()
-        """Key → digest and requests of a copy; never its values, which may be large."""
+        """The digest and idempotency records of each key. Values can be large and are not kept."""
         self.nobody_keeps_hints = False
-        """Whether all members answer, and keep nothing that belongs elsewhere."""
+        """Whether all members are reachable and none holds a hint or a stray record."""
 
     def note(self, key: bytes, record: Record) -> None:
-        """All N primaries hold this copy, made from one that they all held."""
-        noted = self._noted
-        noted[key] = (record.digest, record.recent)
-        noted.move_to_end(key)
-        if len(noted) > NOTED_KEYS_MAX:
-            noted.popitem(last=False)
+        """Record that all N primaries hold `record` and all held its predecessor."""
+        stable = self._noted
+        stable[key] = (record.digest, record.recent)
+        stable.move_to_end(key)
+        if len(stable) > NOTED_KEYS_MAX:
+            stable.popitem(last=False)
 
     def forget_all(self) -> None:
-        """Other nodes are primaries now."""
+        """Clear the cache, because the primaries have changed."""
         self._noted.clear()
 
     def settled_requests(
         self, key: bytes, recent: bytes, requests: RecentRequests
     ) -> Collection[Applied]:
-        """Those of a copy's requests that have no dot which some primary does not know.
+        """Return the idempotency records whose dots are known to every primary.
 
-        `recent` are the same requests, encoded. If all are settled, the answer is their tuple.
+        `recent` is the encoded form of `requests`. If all entries are stable, the result is the
+        `requests.applied` tuple itself.
         """
-        noted = self._noted.get(key)
-        if noted is None or not self.nobody_keeps_hints:
+        stable = self._noted.get(key)
+        if stable is None or not self.nobody_keeps_hints:
             return ()
-        if noted[1] == recent:
+        if stable[1] == recent:
             return requests.applied
         if len(requests.applied) < COMPARED_FROM:
             return ()
-        return frozenset(decode_recent(noted[1]).applied)
+        return frozenset(decode_recent(stable[1]).applied)
 
     def is_everywhere(self, key: bytes, digest: bytes) -> bool:
-        """Whether all primaries were seen to hold the copy with this digest, and nobody a hint."""
-        noted = self._noted.get(key)
-        return self.nobody_keeps_hints and noted is not None and noted[0] == digest
+        """Return whether all primaries hold the record with this digest and no member has hints."""
+        stable = self._noted.get(key)
+        return self.nobody_keeps_hints and stable is not None and stable[0] == digest

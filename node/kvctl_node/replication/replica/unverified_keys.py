@@ -1,22 +1,23 @@
-"""Doubted copies: a copy that replaced a damaged record may be older than that record was.
+"""Unverified keys, whose record replaced a corrupt one and may be older than it.
 
-A replica acknowledges a write, and its record is damaged afterwards. Later it gets a copy again,
-from read repair, from a comparison, or with the next put. That copy may be older than the
-acknowledged write, or lack a sibling. If it counted in reads, this replica and one that never had
-the write would form a read quorum that misses the write:
+Suppose that a replica acknowledges a write and the record is later corrupted. The replica then gets
+a replacement from read repair, anti-entropy or the next put. The replacement may predate the
+acknowledged write or lack a sibling. If it counted toward reads, this replica and one that never
+received the write could form a read quorum that misses the write:
 
-    n1  v2, damaged     n2  v2      n3  v1            v2 was acknowledged by n1 and n2
-    n1  v1 ◀──────────────────────── n3               a comparison mends n1 from n3
-    read R=2 of n1, n3: v1                            v2 missed, though R + W > N
+    n1  v2, corrupt     n2  v2      n3  v1            v2 was acknowledged by n1 and n2
+    n1  v1 ◀──────────────────────── n3               anti-entropy repairs n1 from n3
+    read R=2 of n1, n3: v1                            v2 is missed, although R + W > N
 
-So the key is *doubted* at that replica: its copy is merged into every read and counts in none, nor
-does it answer for the key otherwise (scans, reaping, the rebuilding of others). All other keys do.
-The doubt ends when the copy was exchanged with enough co-owners, as many as a rebuilding node needs
-(`Filling.is_enough`). Anti-entropy does that at once: if the co-owners can be reached, it usually
-takes one round trip.
+The key is therefore *unverified* on that replica. Its record is merged into reads but does not
+count toward R, and it is not authoritative for scans, tombstone GC or the rebuild of other nodes.
+Other keys are unaffected. The key is verified once it has been exchanged with as many replicas as a
+rebuild requires (`BootstrapTracker.has_enough_sources`). Anti-entropy starts immediately, and
+usually needs one round trip if the replicas are reachable.
 
-Doubted keys are durable with the very turn that replaces the damaged record. There are few: a table
-full of damage is given up as a whole, and a node with more than `DOUBTED_MAX` rebuilds itself.
+A key is durably marked in the same turn that replaces the corrupt record. The set stays small: a
+heavily corrupted SSTable is discarded entirely, and a node with more than `UNVERIFIED_KEYS_MAX`
+such keys rebuilds all its data.
 """
 
 from __future__ import annotations
@@ -29,23 +30,23 @@ from kvctl_node.ports import StorageEngine
 
 DOUBTED_MAX = 256
 DOUBTED_KEYS = "doubted_keys"
-"""Metadata: the encoded list of keys."""
+"""Metadata key: the encoded list of unverified keys."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(list[bytes])
 
 
 class DoubtedCopies:
-    """The keys that are doubted here."""
+    """The durable set of this node's unverified keys."""
 
     def __init__(self, storage: StorageEngine) -> None:
         self._storage = storage
-        kept = storage.metadata(DOUBTED_KEYS)
-        self.keys = set(_decoder.decode(kept) if kept else ())
+        stored = storage.metadata(DOUBTED_KEYS)
+        self.keys = set(_decoder.decode(stored) if stored else ())
         self.overflowed = False
-        """There were too many: the node rebuilds itself, beginning with this turn."""
+        """Whether the set exceeded its limit, which starts a full rebuild in this turn."""
         self.is_news = bool(self.keys)
-        """Some key is doubted since anti-entropy last looked, which it does in the same turn."""
+        """Whether a key was added since anti-entropy last checked, as it does in the same turn."""
 
     def __contains__(self, key: bytes) -> bool:
         return key in self.keys
@@ -54,7 +55,7 @@ class DoubtedCopies:
         return len(self.keys)
 
     def add(self, key: bytes) -> None:
-        """The record is damaged: whatever replaces it is doubted. Durable with this turn."""
+        """Mark a key as unverified because its record is corrupt, durably with this turn."""
         self.is_news = True
         if key not in self.keys and len(self.keys) >= DOUBTED_MAX:
             self.overflowed = True
@@ -63,12 +64,12 @@ class DoubtedCopies:
         self._keep()
 
     def settle(self, keys: Iterable[bytes]) -> None:
-        """These are authoritative again, or not here any more; durable with this turn."""
+        """Remove keys that have been verified or dropped, durably with this turn."""
         self.keys.difference_update(keys)
         self._keep()
 
     def clear(self) -> None:
-        """The whole node is in doubt from now on (`Filling`)."""
+        """Empty the set, because a full rebuild covers every key."""
         self.overflowed = False
         self.settle(tuple(self.keys))
 
@@ -76,5 +77,5 @@ class DoubtedCopies:
         self._storage.set_metadata(DOUBTED_KEYS, _encode(sorted(self.keys)))
 
     def check_invariants(self) -> None:
-        """Assert that the bound is kept."""
+        """Assert that the set is within its size limit."""
         assert len(self.keys) <= DOUBTED_MAX
