@@ -1,37 +1,42 @@
-"""Clusters on this machine: made, started, signalled, observed and removed.
+"""Management of local clusters: creating, starting, monitoring, breaking and removing them.
 
-A cluster is a directory and some processes. The directory holds everything durable. The processes
-can be killed at any moment, and are found again. Whatever else kvctl remembers can be rebuilt.
+A cluster is a directory and a set of processes. The directory holds all durable state. The
+processes can be killed at any time, and are rediscovered from their command lines. Everything else
+that kvctl records can be rebuilt.
 
-    home/                        $KVCTL_HOME, or the platform's user state directory; made 0700,
-                                 left as it is if it is there
-      registry.sqlite            run state: who should run, pid, nonce (`disk/run_state`)
+    home/                        $KVCTL_HOME, or the platform's user state directory; created with
+                                 mode 0700, but left unchanged if it already exists
+      registry.sqlite            run state: desired state, pid and nonce (`state.registry`)
       clusters/<name>/
-        format                   version of this layout
-        cluster.json             the `ClusterConfig`, completed with identity and ports
-        keys/                    CURVE keys of the nodes and of the client
-        lock                     held by the command that changes the cluster (`disk/locking`)
-        nodes/<n>/               a node's data, logs, and exit record
+        format                   the version of this layout
+        cluster.json             the `ClusterConfig`, including the cluster ID and ports
+        keys/                    CURVE keys of the nodes and the client
+        lock                     held by the command that modifies the cluster (`state.lock`)
+        nodes/<n>/               a node's data, logs and exit record
 
-`cluster` is the front door: one method for each thing that can be done to a cluster. It takes the
-lock, reads what is written down (`disk/held_state`), and calls the rest. `home` is about all
-clusters of a home directory, and finds what crashes left behind.
+`manager` is the entry point, with one method per cluster operation. It takes the lock, loads the
+saved state (`state.locked_state`), and delegates to the other modules. `home` covers all clusters
+in a home directory, and `doctor` finds what crashes left behind.
 
-The way of one `up` (`lifecycle/bring_up`):
+`kvctl up` (`lifecycle.up_down`) runs these steps:
 
-1. `processes/strays` ends nodes of a removed cluster that had this very directory.
-2. `settings/up_options` merges what was asked with what the cluster was made with, or refuses.
-   `settings/config_changes` says which fields of a changed file can be applied.
-3. `disk/creation` chooses ports, makes keys and writes the directory, `cluster.json` last.
-4. `processes/spawn` starts the processes; `disk/run_state` remembers their pids. If a port was
-   taken meanwhile, `disk/creation` chooses others.
-5. `processes/readiness` waits until each node serves and sees every other.
+1. `processes.orphans` stops the nodes of a deleted cluster that used the same directory.
+2. `config.up_options` merges the options with the existing configuration, or rejects them.
+   `config.diff` determines which changes in a configuration file can be applied.
+3. `state.create` chooses ports, generates keys and writes the directory, with `cluster.json` last.
+4. `processes.spawn` starts the processes, and `state.registry` records their pids. If a port was
+   taken in the meantime, `state.create` chooses new ones.
+5. `processes.readiness` waits until every node is serving and can reach every other node.
 
-The other folders: `members` adds and removes servers, `autoscale` does so as the load asks,
-`faults` breaks the network between them, and `replicas` brings the copies of keys together.
-`observe` reports facts, `gateway` lets clients of Redis in. `node_names` knows that `@b` means all
-nodes of a data center. `environment` builds the variables that point a program at a cluster.
+The remaining modules:
 
-Importing this package loads none of them: `kvctl.paths` is all that a quick `kvctl get`
-needs.
+* `membership`: bootstraps and decommissions nodes.
+* `faults`: injects network faults.
+* `monitoring`: health checks, logs and wait conditions.
+* `repair` and `repair_sessions`: hinted handoff and anti-entropy repair.
+* `node_selectors`: expands selectors such as `n1,n2` and `@b`.
+* `permissions`: checks file permissions for `doctor`.
+* `environment`: builds the variables that point a program at a cluster.
+
+Importing this package loads none of these modules, because `kvctl get` needs only `kvctl.paths`.
 """

@@ -1,12 +1,15 @@
-"""Finding what is left over, damaged or exposed in a home directory, and mending what is safe.
+"""`kvctl doctor`: find leftovers, corruption and loose permissions, and apply safe fixes.
 
-Crashes, reboots, full disks and people leave things behind: processes in the registry that have
-ended, processes of a deleted cluster, directories that never became a cluster. No data is lost by
-that, and most commands still work. The doctor reports it, and with `fix` cleans up.
+Crashes, reboots, full disks and manual edits leave things behind, such as registry entries for dead
+processes, processes of a deleted cluster, and partially created directories. No data is lost, and
+most commands still work. The doctor reports these problems, and fixes them if `fix` is set.
 
-Two rules. Data is never deleted: a node's database is reported and left to a person, unless it is
-that of a former member which has handed all over. And each cluster is examined under its lock, so
-that one in the middle of being made, stopped or wiped is not taken for a broken one.
+It follows two rules:
+
+* It never deletes data. A node's database is reported and left to the user, unless the node was
+  decommissioned and has streamed all of its data.
+* It examines each cluster under that cluster's lock, so a cluster that is being created, stopped or
+  wiped is not mistaken for a broken one.
 """
 
 from __future__ import annotations
@@ -67,13 +70,13 @@ from kvctl_node.storage.offline_identity import read_past_identity
 Processes = Mapping[str, ProcessIdentity]
 
 _OVERDUE_MS = 60_000
-"""A deferred action may wait for a lock; past this, whoever should have done it is gone."""
+"""How late a scheduled action can be, while it waits for a lock, before it counts as overdue."""
 
 
 def examine(home: Path, *, lock_wait_s: float, fix: bool) -> list[DoctorFinding]:
-    """Everything found in a home, in a stable order; with `fix`, what could be mended is `fixed`.
+    """Return all findings for a home directory in a stable order, applying fixes if `fix` is set.
 
-    `lock_wait_s`: how long to wait for a cluster that another command is changing.
+    `lock_wait_s` is how long to wait for a cluster that another command is modifying.
     """
     found = find_nodes()
     if not home.exists():
@@ -91,7 +94,7 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
     for path in sorted((home / "clusters").glob(f".*{REMOVED_MARK}*")):
         yield _leftover(str(path), path, "`kvctl down --purge`")
     try:
-        remembered = registry.read_all()
+        registered = registry.read_all()
     except RegistryError as error:
         yield Diagnosis(
             "unreadable_registry",
@@ -101,7 +104,7 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
             registry.set_aside,
         )
         return
-    for name in remembered:
+    for name in registered:
         if not (home / "clusters" / name).exists():
             yield Diagnosis(
                 "stale_registry",
@@ -113,21 +116,21 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
 
 
 def _orphan_diagnoses(home: Path, found: list[FoundNode]) -> Iterator[Diagnosis]:
-    """Node processes whose cluster is gone; elsewhere than in this home, only mentioned."""
+    """Report nodes whose cluster was deleted. Only those in this home can be fixed."""
     for node in found:
         if not is_stray(node):
             continue
         pid = node.identity.pid
-        ours = node.directory.parent.parent.resolve() == home.resolve()
+        is_in_home = node.directory.parent.parent.resolve() == home.resolve()
         yield Diagnosis(
             "orphan_process",
             str(pid),
             f"process {pid} is node {node.name} of a cluster that no longer exists "
             f"({node.directory})",
             "stop the process"
-            if ours
+            if is_in_home
             else f"run `kill {pid}` to stop it; the process belongs to a different KVCTL_HOME",
-            partial(end_processes, [node.identity]) if ours else None,
+            partial(end_processes, [node.identity]) if is_in_home else None,
         )
 
 
@@ -135,7 +138,7 @@ def _examine_cluster(
     directory: ClusterDirectory, lock_wait_s: float, fix: bool
 ) -> list[DoctorFinding]:
     if not directory.exists() and directory.foreign_entries():
-        return settle([foreign_diagnosis(directory)], fix)  # not even a lock is put there
+        return settle([foreign_diagnosis(directory)], fix)  # create no lock file here
     interrupted = None if is_held(directory.lock_path) else read_holder(directory.lock_path)
     try:
         with hold_lock(directory.lock_path, wait_s=lock_wait_s):
@@ -159,7 +162,7 @@ def _cluster_diagnoses(
             name,
             f"{interrupted} died while modifying cluster {name!r}",
             f"clear the stale lock record; run `kvctl -c {name} status` to check the cluster",
-            lambda: None,  # holding the lock for this examination has cleared the note
+            lambda: None,  # taking the lock has already cleared the record
         )
     if not directory.exists():
         yield _half_created(directory)
@@ -180,20 +183,20 @@ def _cluster_diagnoses(
     if config is not None:
         yield from _key_diagnoses(directory, config)
         try:
-            held = HeldState(directory, config)
+            state = HeldState(directory, config)
         except RegistryError:
-            return  # found already; without `fix` it is still unreadable
-        yield from _registry_diagnoses(held, Registry(directory.home).read(name))
-        processes = held.processes()
-        yield from _process_diagnoses(held, processes)
-        yield from _overdue_diagnoses(held, processes)
-        yield from _port_diagnoses(held, processes)
-        yield from _write_diagnoses(held)
-        yield from _member_diagnoses(held, processes)
+            return  # already reported; it stays unreadable without `fix`
+        yield from _registry_diagnoses(state, Registry(directory.home).read(name))
+        processes = state.processes()
+        yield from _process_diagnoses(state, processes)
+        yield from _overdue_diagnoses(state, processes)
+        yield from _port_diagnoses(state, processes)
+        yield from _write_diagnoses(state)
+        yield from _member_diagnoses(state, processes)
 
 
 def _leftover_diagnoses(directory: ClusterDirectory) -> Iterator[Diagnosis]:
-    """What an interrupted wipe or an interrupted write of a file left behind."""
+    """Report files left behind by an interrupted wipe or an interrupted atomic write."""
     for path in sorted((directory.path / NODES_FOLDER).glob(".*.wiped-*")):
         yield _leftover(directory.name, path, "wipe")
     written = (*directory.path.glob(".cluster.json.*"), *directory.path.glob(".format.*"))
@@ -228,7 +231,7 @@ def _half_created(directory: ClusterDirectory) -> Diagnosis:
 
 
 def _key_diagnoses(directory: ClusterDirectory, config: ClusterConfig) -> Iterator[Diagnosis]:
-    """Keys that are gone. New ones are as good, once every node has read them."""
+    """Report missing encryption keys. A new key works once every node has loaded it."""
     for name in (*config.names, CLIENT_KEY_NAME):
         path = key_path(directory.keys, name)
         if path.exists():
@@ -258,12 +261,12 @@ def _registry_diagnoses(held: HeldState, remembered: ClusterRun) -> Iterator[Dia
 
 
 def _rebuild(held: HeldState) -> None:
-    """Note what processes and disks show. A node without a process counts as stopped."""
+    """Rebuild the registry entry from processes and disks. Down nodes count as stopped."""
     processes = held.processes()
     nodes = {}
     for name in held.config.names:
         running = processes.get(name)
-        # The database of a running node is its own; it is asked instead.
+        # A running node has its database open, so it is queried below instead.
         disk = None if running else read_past_identity(held.directory.node(name))
         nodes[name] = NodeRun(
             wanted=RUNNING if running else NodeRun().wanted,
@@ -277,23 +280,23 @@ def _rebuild(held: HeldState) -> None:
 
 def _process_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:
     for name in held.config.names:
-        known = held.run.node(name)
+        node_run = held.run.node(name)
         actual = processes.get(name)
-        note = read_exit_record(held.directory.node(name), known.nonce)
-        if note is not None and known.wanted == RUNNING and actual is None:
-            # It ended by itself: it says why, and what a person can do about it.
-            yield Diagnosis("ended_by_itself", name, note.message, note.hint)
-        if actual is None and known.pid:
-            verb = "should be running" if known.wanted == RUNNING else "is stopped"
+        exit_record = read_exit_record(held.directory.node(name), node_run.nonce)
+        if exit_record is not None and node_run.wanted == RUNNING and actual is None:
+            # The node exited on its own, and its exit record gives the reason and a fix.
+            yield Diagnosis("ended_by_itself", name, exit_record.message, exit_record.hint)
+        if actual is None and node_run.pid:
+            verb = "should be running" if node_run.wanted == RUNNING else "is stopped"
             yield Diagnosis(
                 "stale_process",
                 name,
-                f"{name} {verb}, but its registered process {known.pid} no longer exists",
+                f"{name} {verb}, but its registered process {node_run.pid} no longer exists",
                 f"remove the stale process record; run `kvctl -c {held.config.name} up` to start "
                 "the node",
                 partial(held.remember_gone, [name]),
             )
-        elif actual is not None and actual != known.identity:
+        elif actual is not None and actual != node_run.identity:
             yield Diagnosis(
                 "unknown_process",
                 name,
@@ -301,12 +304,12 @@ def _process_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
                 "add the process to the registry",
                 partial(held.remember_of, [name], wanted=RUNNING, **actual._asdict()),
             )
-    others = other_releases(processes)
-    if others:
+    outdated = other_releases(processes)
+    if outdated:
         yield Diagnosis(
             "other_version",
             held.config.name,
-            f"{still_run(others)}, but the installed version is {VERSION}",
+            f"{still_run(outdated)}, but the installed version is {VERSION}",
             f"run `kvctl -c {held.config.name} restart --all` to upgrade all nodes to {VERSION}",
         )
     for name in missing_beside(held) if processes else ():
@@ -331,9 +334,9 @@ def _process_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
 
 
 def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:
-    late_ms = time.time_ns() // 1_000_000 - _OVERDUE_MS
+    cutoff_ms = time.time_ns() // 1_000_000 - _OVERDUE_MS
     expiry = held.run.expiry
-    if expiry is not None and expiry.due_ms < late_ms and processes:
+    if expiry is not None and expiry.due_ms < cutoff_ms and processes:
         yield Diagnosis(
             "overdue",
             held.config.name,
@@ -341,10 +344,10 @@ def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
             "stop the cluster",
             partial(_stop_all, held),
         )
-    for name, known in held.run.nodes.items():
-        if known.deferred is None or known.deferred.due_ms >= late_ms:
+    for name, node_run in held.run.nodes.items():
+        if node_run.deferred is None or node_run.deferred.due_ms >= cutoff_ms:
             continue
-        if known.deferred.action != RESUME:
+        if node_run.deferred.action != RESUME:
             advice = f"run `kvctl -c {held.config.name} start {name}`"
             yield Diagnosis(
                 "overdue", name, f"{name} was not restarted when its --for duration ended", advice
@@ -360,22 +363,22 @@ def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
 
 
 def _stop_all(held: HeldState) -> None:
-    """The nodes, and what runs beside them."""
+    """Stop the cluster's nodes and background processes."""
     stop_nodes(held)
     held.remember_cluster(replace(held.run, expiry=None))
     end_processes(find_deferred(held.directory.path))
 
 
 def _member_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:
-    """Servers that were to join or have left, and whose command was killed."""
+    """Report nodes left behind by a command that was killed during a membership change."""
     if not held.config.members_changed:
         return
     try:
         with NodeCommands(held.directory, held.config) as nodes:
-            answers = nodes.told(CHANGES, running_among(processes))
+            responses = nodes.told(CHANGES, running_among(processes))
     except StoreError:
-        return  # a key is gone, or they are of another version: found already
-    for name in dispensable(held.config.names, answers, held.run):
+        return  # a missing key or a version mismatch, which is reported separately
+    for name in dispensable(held.config.names, responses, held.run):
         yield Diagnosis(
             "no_member",
             name,
@@ -386,18 +389,18 @@ def _member_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnos
 
 
 def _write_diagnoses(held: HeldState) -> Iterator[Diagnosis]:
-    """Nodes that are up, and refuse writes."""
+    """Report nodes that are up but reject writes."""
     name = held.config.name
-    for node, sentence in sorted(without_writes(held.ask_running()).items()):
+    for node, message in sorted(without_writes(held.ask_running()).items()):
         advice = (
             f"free some disk space so that writes can resume; run `kvctl -c {name} status` for "
             "details"
         )
-        yield Diagnosis("no_writes", node, sentence, advice)
+        yield Diagnosis("no_writes", node, message, advice)
 
 
 def _port_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:
-    """Ports of nodes that are down and that something else took."""
+    """Report ports of stopped nodes that another process has taken."""
     for spec in held.config.nodes:
         if spec.name in processes:
             continue

@@ -1,8 +1,4 @@
-"""A home directory: what concerns all its clusters together, `kvctl ls` and `kvctl doctor`.
-
-* `doctor`: looks for leftovers and damage, and mends what is safe to mend.
-* `exposure`: what other users can read or change.
-"""
+"""Operations on all clusters in a home directory: `kvctl ls` and `kvctl doctor`."""
 
 from __future__ import annotations
 
@@ -19,22 +15,43 @@ from kvctl_node.errors import StoreError
 
 
 class Home:
-    """The clusters of a directory; by default of `$KVCTL_HOME`, as for `kvctl.connect`."""
+    """A kvctl home directory, which contains any number of clusters.
+
+    for summary in kvctl.Home().clusters():
+        print(summary.name, summary.running)
+    """
 
     def __init__(self, path: Path | None = None, *, lock_wait_s: float = 30.0) -> None:
-        """`lock_wait_s`: how long to wait for a cluster that another command is changing."""
+        """Open a home directory without creating or reading it.
+
+        Args:
+            path: The home directory. The default is `$KVCTL_HOME` or, if that is not set, the
+                platform's user state directory.
+            lock_wait_s: Seconds that `doctor` waits for each cluster's lock.
+
+        Raises:
+            `KvctlError`: The default home directory cannot be determined.
+        """
         self.path = home_directory() if path is None else path.absolute()
         self._lock_wait_s = lock_wait_s
 
     def clusters(self) -> list[ClusterSummary]:
-        """Every cluster, by name, unreadable ones with the reason."""
+        """List the clusters in this home directory, as `kvctl ls` does.
+
+        Returns:
+            A summary of each cluster, sorted by name. An unusable cluster is included, with the
+            reason in its `problem` field.
+
+        Raises:
+            `KvctlError`: The home directory or its registry cannot be read.
+        """
         found = find_nodes()
-        remembered = Registry(self.path).read_all()
+        registered = Registry(self.path).read_all()
         summaries = []
         for directory in cluster_directories(self.path):
             if not directory.exists():
                 continue
-            run = remembered.get(directory.name, ClusterRun())
+            run = registered.get(directory.name, ClusterRun())
             names: tuple[str, ...] = ()
             problem = ""
             try:
@@ -58,5 +75,16 @@ class Home:
         return summaries
 
     def doctor(self, *, fix: bool = False) -> list[DoctorFinding]:
-        """What is left over or damaged; with `fix`, mended where that is safe."""
+        """Find leftover processes, corrupt files and loose permissions, as `kvctl doctor` does.
+
+        Args:
+            fix: Whether to fix the problems that can be fixed without losing data.
+
+        Returns:
+            One finding per problem, with `fixed` set if this call fixed it. A cluster that stays
+            locked for `lock_wait_s` is reported as a `busy` finding.
+
+        Raises:
+            `KvctlError`: The home directory cannot be read or locked.
+        """
         return examine(self.path, lock_wait_s=self._lock_wait_s, fix=fix)

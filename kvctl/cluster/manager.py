@@ -1,15 +1,9 @@
-"""A cluster on this machine, with a method for each thing that can be done to it.
+"""`ClusterManager`, which has one method for each operation on a local cluster.
 
-    with kvctl.Cluster(nodes=3) as cluster:          # a new one, removed at the end of the block
-        client = cluster.client()
-        client.put("greeting", b"hello")
-        cluster.kill("n2")
-
-    kvctl.Cluster(name="shop").kill("n2")            # the one that `kvctl -c shop up` started
-
-Commands, the dashboard, demos, `kvctl check`, fixtures and scripts all call these methods. Each has
-done what it says when it returns. Changes take the cluster's lock, observing takes none. All state
-is on disk, so many `Cluster`s, in many processes, may be the same one.
+The CLI, the dashboard, demos, `kvctl check`, fixtures and scripts all call these methods. Each
+method returns only after its effect is complete. Methods that modify the cluster take its lock, and
+read-only methods do not. All state is on disk, so any number of objects and processes can manage
+the same cluster.
 """
 
 from __future__ import annotations
@@ -53,16 +47,20 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.link_fault import LinkFault
 
 REMEMBERED = 40
-"""How many of its last requests a client keeps, for whoever looks into a failure."""
+"""The number of recent requests that a client keeps for failure reports."""
 
 
 class ClusterManager:
-    """A cluster of the user's, by its name, or a new one in a temporary home.
+    """A manager for a persistent, named cluster, or for a new cluster in a temporary home.
 
-    Methods take nodes as the commands do, `"n1", "n2"` or `"n1,n2"`; no name at all means every
-    node, an unknown one raises `ConfigError`. With `for_s` a detached process undoes after so many
-    seconds what was done. All that need an existing cluster raise `ClusterNotFoundError`, and those
-    that change it `LockedError` if another command keeps it.
+    This is the base class of the public `kvctl.Cluster`, which adds `check`.
+
+    Methods accept nodes as the CLI does: `"n1", "n2"`, `"n1,n2"`, or `"@b"` for every node in data
+    center b. `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `wipe` act on all nodes if
+    you pass none, and raise `ConfigError` for an unknown node.
+
+    Methods that need an existing cluster raise `ClusterNotFoundError` if there is none. Methods
+    that modify the cluster raise `LockedError` if they time out waiting for another command's lock.
     """
 
     def __init__(
@@ -84,12 +82,36 @@ class ClusterManager:
         timeout_s: float = 30.0,
         caller: Caller = Caller(),  # noqa: B008 - immutable
     ) -> None:
-        """Starts nothing yet.
+        """Describe a cluster without starting it. Use `with` or `start_all` to start it.
 
-        `name`: of a cluster that lasts, in `home` (default: as for `kvctl.connect`). Without a
-        name it is a new one, which begins with `with` or `start_all` and ends with the block.
-        The rest is as for `kvctl up`, when `start_all` makes the cluster; a `config` sets
-        everything else.
+        The options are those of `kvctl up`. For an existing cluster, `start_all` keeps the current
+        value of an omitted option, and rejects an option that conflicts with the cluster.
+
+        Args:
+            nodes: The number of nodes. The default is 3, or 5 for a named cluster.
+            name: The name of a persistent cluster. Without a name, the cluster is temporary and is
+                deleted at the end of the `with` block.
+            home: The home directory of a named cluster. The default is `$KVCTL_HOME` or the
+                platform's user state directory.
+            replicas: The replication factor (N), per data center if `dc` is given. The default is
+                3, or the number of nodes if that is lower.
+            r: The read quorum. The default is a majority of N.
+            w: The write quorum. The default is a majority of N.
+            mode: `"sloppy"` to count fallback nodes toward R and W, or `"strict"` to count only
+                primary replicas.
+            dc: The number of nodes in each data center, such as `{"a": 3, "b": 3}`.
+            level: The default consistency level across data centers: `"local"`, `"quorum"` or
+                `"each"`.
+            durability: `"os"` for writes that survive a process crash, or `"fsync"` for writes
+                that also survive a power loss.
+            capacity: Relative capacities by node name, such as `{"n1": 2.0}`.
+            zone: Zones by node name, such as `{"n1": "rack1"}`.
+            config: A complete configuration. The other options take precedence over it.
+            timeout_s: Seconds to wait for nodes to become ready or to agree on a change.
+            caller: The lock timeout, and callbacks for progress messages and warnings.
+
+        Raises:
+            `InvalidRequestError`: `home` was given without `name`.
         """
         if home is not None and not name:
             raise InvalidRequestError(
@@ -113,16 +135,16 @@ class ClusterManager:
             ephemeral=None if name else True,
         )
         self.name = name or "local"
-        """The cluster's name within its home."""
+        """The cluster's name within its home directory."""
         self._lasts = bool(name)
         self._home = (home or home_directory()).absolute() if name else None
         self._temporary: TemporaryHome | None = None
         self.timeout_s = timeout_s
-        """How long nodes may take to start."""
+        """Seconds to wait for nodes to become ready or to agree on a change."""
         self._caller = caller
         self._clients: list[Client] = []
         self._first_quorum: QuorumConfig | None = None
-        """The one that `start_all` found."""
+        """The quorum settings after `start_all`, which `reset` restores."""
 
     def __enter__(self) -> Self:
         self.start_all()
@@ -134,10 +156,14 @@ class ClusterManager:
         else:
             self.remove()
 
-    # ------------------------------------------------------------------ the whole cluster
+    # ------------------------------------------------------------------ cluster lifecycle
 
     def start_all(self) -> None:
-        """Make and start the cluster, as far as need be; what `with` does first. Raises as `up`."""
+        """Create the cluster if necessary, start it, and wait until it is ready.
+
+        Entering a `with` block calls this method. A temporary cluster can be started only once
+        until it is removed, and is removed if it fails to start. Raises the same errors as `up`.
+        """
         if not self._lasts:
             assert self._temporary is None, "the cluster has already been started"
             self._temporary = TemporaryHome()
@@ -151,38 +177,60 @@ class ClusterManager:
         self._first_quorum = self.config.quorum
 
     def up(self, options: UpOptions | None = None, *, wait: bool = True) -> UpReport:
-        """Make the cluster if there is none, start or resume what does not run, and wait until
-        every node serves and sees every other (not with `wait=False`). Without `options` it is made
-        as this object was told.
+        """Create the cluster if necessary, and start or resume its nodes. This is idempotent.
 
-        Idempotent. Raises `ContradictionError` naming an option that contradicts the cluster,
-        `ConfigError`, `NodeStartError`, `WaitTimeoutError`.
+        Args:
+            options: The options of `kvctl up`. By default, a new cluster uses the constructor's
+                options, and an existing cluster keeps its configuration.
+            wait: Whether to wait until every node is serving and can reach every other node.
+
+        Returns:
+            A report with the cluster's configuration and the nodes that were started.
+
+        Raises:
+            `ContradictionError`: An option conflicts with the existing cluster.
+            `ConfigError`: The configuration is invalid.
+            `NodeStartError`: A node failed to start.
+            `WaitTimeoutError`: The cluster was not ready within `timeout_s`.
         """
-        wanted = options or (UpOptions() if self.directory.exists() else self._options)
+        effective = options or (UpOptions() if self.directory.exists() else self._options)
         return bring_up(
-            self.directory, wanted, self._caller, timeout_s=self.timeout_s if wait else None
+            self.directory, effective, self._caller, timeout_s=self.timeout_s if wait else None
         )
 
     def down(self, *, purge: bool = False, grace_s: float = GRACE_S) -> DownDocument:
-        """Stop every process of the cluster, those kvctl had forgotten too. Idempotent.
+        """Stop all of the cluster's processes, including any that are missing from the registry.
 
-        `purge`, and an ephemeral cluster, delete its directory with all data: nodes are killed, for
-        they have nothing to keep. Else SIGKILL ends only a node that outlives `grace_s` seconds.
+        Calling this on a stopped cluster has no further effect.
+
+        Args:
+            purge: Whether to kill the nodes and delete all data. An ephemeral cluster, which
+                includes a temporary one, is always purged.
+            grace_s: Seconds to wait after SIGTERM before sending SIGKILL.
+
+        Returns:
+            The nodes that were stopped or had to be killed, and whether the data was deleted.
         """
         return take_down(self.directory, self._caller, purge=purge, grace_s=grace_s)
 
     def remove(self) -> None:
-        """Stop every process and delete all data; what `with` does last to a new one. Idempotent.
-        In a process forked from the one that started it, this only closes its clients."""
+        """Close the cluster's clients, stop its processes and delete its data. This is idempotent.
+
+        Leaving the `with` block of a temporary cluster calls this method. In a process forked from
+        the one that started a temporary cluster, it only closes the clients.
+        """
         self._close_clients()
         temporary = self._temporary
         if not self._lasts and (temporary is None or not temporary.is_ours):
             return
         try:
-            # Others may have been made in its temporary home, which goes with it.
+            # The temporary home is deleted too, so stop any other clusters in it.
             others = [] if temporary is None else cluster_directories(temporary.path)
-            for directory in (self.directory, *(one for one in others if one.name != self.name)):
-                with suppress(ClusterNotFoundError):  # never made, or taken down already
+            for directory in (
+                self.directory,
+                *(other for other in others if other.name != self.name),
+            ):
+                with suppress(ClusterNotFoundError):  # never created, or already removed
                     take_down(directory, self._caller, purge=True, grace_s=GRACE_S)
         finally:
             if temporary is not None:
@@ -190,9 +238,14 @@ class ClusterManager:
                 self._temporary = self._home = None
 
     def reset(self) -> None:
-        """Make it as new: no fault, no hint held back, every node up, the first quorum, and no key.
-        Members that came or went stay so, unless it was deleted since `start_all`: then it is made
-        again. Raises `WaitTimeoutError`, and what `up` raises."""
+        """Restore the cluster to a healthy, empty state.
+
+        This heals all faults, starts or resumes every node, resumes hint delivery, restores the
+        quorum settings from `start_all`, and deletes every key. It does not undo membership
+        changes. If the cluster was deleted after `start_all`, it is created again.
+
+        Raises `WaitTimeoutError` if the cluster does not converge, and the same errors as `up`.
+        """
         if self._first_quorum is not None and self._home is None:
             self.start_all()
         elif self._first_quorum is not None and not self.directory.exists():
@@ -205,15 +258,18 @@ class ClusterManager:
         if not self.status().healthy:
             self.up()
         self.replicas.hold_hints(False)
-        for condition in ("ready", "converged"):  # a node that is rebuilt does not know its keys
+        for condition in ("ready", "converged"):  # a rebuilding node cannot list all of its keys
             self.wait(condition, timeout_s=self.timeout_s)
         self.replicas.delete_all()
 
-    # ------------------------------------------------------------------ what it consists of
+    # ------------------------------------------------------------------ properties and clients
 
     @property
     def home(self) -> Path:
-        """Where it is kept; `KVCTL_HOME` for commands that are to act on this cluster."""
+        """The cluster's home directory. Set `KVCTL_HOME` to it to use the CLI on this cluster.
+
+        Raises `ClusterNotFoundError` if a temporary cluster has not been started.
+        """
         if self._home is None:
             hint = "start it with `with kvctl.Cluster(nodes=3) as cluster: ...`"
             raise ClusterNotFoundError("the cluster has not been started", hint=hint)
@@ -221,12 +277,12 @@ class ClusterManager:
 
     @property
     def directory(self) -> ClusterDirectory:
-        """The cluster's directory, with configuration, keys and the nodes' data."""
+        """The cluster's directory, which holds its configuration, encryption keys and data."""
         return cluster_directory(self.name, self.home)
 
     @property
     def config(self) -> ClusterConfig:
-        """The configuration as it is now, ports and all."""
+        """The current configuration, including ports, read from disk on every access."""
         return self.directory.load()
 
     @property
@@ -235,15 +291,22 @@ class ClusterManager:
         return self.config.names
 
     def client(self, **options: Any) -> Client:
-        """A new client, closed with the cluster. `options` are those of `kvctl.connect`."""
+        """Connect a new client, which is closed by `remove` or at the end of the `with` block.
+
+        Args:
+            **options: Keyword arguments for `kvctl.connect`.
+
+        Returns:
+            The client. Raises the same errors as `kvctl.connect`.
+        """
         client = connect(self.name, home=self.home, **{"remember": REMEMBERED, **options})
         self._clients = [*self.clients, client]
         return client
 
     @property
     def clients(self) -> tuple[Client, ...]:
-        """Those that `client` made and nobody closed."""
-        return tuple(one for one in self._clients if not one.closed)
+        """The clients created by `client` that are still open."""
+        return tuple(client for client in self._clients if not client.closed)
 
     def _close_clients(self) -> None:
         for client in self._clients:
@@ -251,43 +314,75 @@ class ClusterManager:
         self._clients.clear()
 
     def asking(self) -> NodeCommands:
-        """Connections to all nodes, for operators' questions; a context manager."""
+        """Return a context manager that sends admin commands directly to the nodes."""
         return NodeCommands(self.directory, self.config)
 
-    # ------------------------------------------------------------------ what happens to nodes
+    # ------------------------------------------------------------------ node lifecycle
 
     def start(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
-        """Start nodes; on return they serve and the running nodes see them. Returns those started.
+        """Start the nodes that are not running.
 
-        Raises `ContradictionError` for a paused node, `NodeStartError`, `WaitTimeoutError`.
+        Args:
+            *nodes: The nodes to start. The default is all nodes.
+            wait: Whether to wait until the nodes are serving and reachable by their peers.
+
+        Returns:
+            The nodes that were started.
+
+        Raises:
+            `ContradictionError`: A node is paused. Use `resume` instead.
+            `NodeStartError`: A node failed to start.
+            `WaitTimeoutError`: The nodes were not ready within `timeout_s`.
         """
-        with self._held() as held:
-            return single_nodes.start_nodes(held, nodes, timeout_s=self.timeout_s if wait else None)
+        with self._held() as state:
+            return single_nodes.start_nodes(
+                state, nodes, timeout_s=self.timeout_s if wait else None
+            )
 
     def stop(
         self, *nodes: str, for_s: float | None = None, grace_s: float = GRACE_S
     ) -> tuple[str, ...]:
-        """Stop nodes cleanly; they are gone on return. Returns those that ran."""
-        with self._held() as held:
-            stop = partial(single_nodes.stop_nodes, held, nodes, grace_s=grace_s)
+        """Stop nodes gracefully, and wait until their processes have exited.
+
+        Args:
+            *nodes: The nodes to stop. The default is all nodes.
+            for_s: Seconds after which a background process starts the nodes again.
+            grace_s: Seconds to wait after SIGTERM before sending SIGKILL.
+
+        Returns:
+            The nodes that were running.
+        """
+        with self._held() as state:
+            stop = partial(single_nodes.stop_nodes, state, nodes, grace_s=grace_s)
             return scheduled_actions.for_a_time(
-                held, lambda: stop()[0], scheduled_actions.START, for_s
+                state, lambda: stop()[0], scheduled_actions.START, for_s
             )
 
     def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:
-        """Stop nodes cleanly and start them; on return they serve. Returns all of them.
+        """Stop nodes gracefully and start them again.
 
-        `rolling`: one after the other, each when no hint is left and all replicas agree, so that
-        no two replicas are ever away.
+        Args:
+            *nodes: The nodes to restart. The default is all nodes.
+            wait: Whether to wait until the nodes are ready. A rolling restart always waits.
+            rolling: Whether to restart one node at a time, waiting for the cluster to converge
+                in between, so that two replicas are never down together.
+
+        Returns:
+            The nodes that were restarted.
+
+        Raises:
+            `NodeStartError`: A node failed to start.
+            `WaitTimeoutError`: The nodes did not become ready or converge within `timeout_s`.
+            `ClusterUnreachableError`: A running node uses an incompatible protocol version.
         """
         if not rolling:
-            with self._held() as held:
+            with self._held() as locked:
                 return single_nodes.restart_nodes(
-                    held, nodes, timeout_s=self.timeout_s if wait else None
+                    locked, nodes, timeout_s=self.timeout_s if wait else None
                 )
         state = self._state
         names = state.chosen(nodes)
-        refuse_strangers(state.processes())  # they could not say whether they agree
+        refuse_strangers(state.processes())  # they could not report convergence
         for name in names:
             self.wait("converged", timeout_s=self.timeout_s)
             self.restart(name)
@@ -296,110 +391,258 @@ class ClusterManager:
         return names
 
     def kill(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
-        """SIGKILL nodes; they are gone on return, and `dead`. Returns those that ran."""
-        with self._held() as held:
-            kill = partial(single_nodes.kill_nodes, held, nodes)
-            return scheduled_actions.for_a_time(held, kill, scheduled_actions.START, for_s)
+        """Crash nodes with SIGKILL, and wait until their processes have exited.
+
+        The nodes have the state `dead` until they are started again.
+
+        Args:
+            *nodes: The nodes to kill. The default is all nodes.
+            for_s: Seconds after which a background process starts the nodes again.
+
+        Returns:
+            The nodes that were running.
+        """
+        with self._held() as state:
+            kill = partial(single_nodes.kill_nodes, state, nodes)
+            return scheduled_actions.for_a_time(state, kill, scheduled_actions.START, for_s)
 
     def pause(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
-        """SIGSTOP nodes; they stand still on return. Returns those that did not before."""
-        with self._held() as held:
-            pause = partial(single_nodes.pause_nodes, held, nodes)
-            return scheduled_actions.for_a_time(held, pause, scheduled_actions.RESUME, for_s)
+        """Freeze nodes with SIGSTOP. Their sockets stay open, but they do not respond.
+
+        Args:
+            *nodes: The nodes to pause. The default is all running nodes.
+            for_s: Seconds after which a background process resumes the nodes.
+
+        Returns:
+            The nodes that were paused by this call.
+
+        Raises:
+            `ContradictionError`: A named node is not running.
+        """
+        with self._held() as state:
+            pause = partial(single_nodes.pause_nodes, state, nodes)
+            return scheduled_actions.for_a_time(state, pause, scheduled_actions.RESUME, for_s)
 
     def resume(self, *nodes: str) -> tuple[str, ...]:
-        """SIGCONT nodes; they run on return. Returns those that were paused."""
-        with self._held() as held:
-            return single_nodes.resume_nodes(held, nodes)
+        """Resume paused nodes with SIGCONT.
+
+        Args:
+            *nodes: The nodes to resume. The default is all paused nodes.
+
+        Returns:
+            The nodes that were resumed by this call.
+
+        Raises:
+            `ContradictionError`: A named node has no process.
+        """
+        with self._held() as state:
+            return single_nodes.resume_nodes(state, nodes)
 
     def wipe(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
-        """Delete the nodes' data, as a lost disk would; nodes that ran serve again, empty."""
-        with self._held() as held:
-            return single_nodes.wipe_nodes(held, nodes, timeout_s=self.timeout_s if wait else None)
+        """Delete the data on nodes to simulate disk loss.
 
-    # ------------------------------------------------------------------ who belongs to it
+        Nodes that were running or dead restart empty and rebuild from their peers. Stopped nodes
+        stay stopped.
+
+        Args:
+            *nodes: The nodes to wipe. The default is all nodes.
+            wait: Whether to wait until the restarted nodes are ready.
+
+        Returns:
+            The nodes that were wiped.
+
+        Raises:
+            `NodeStartError`: A node failed to restart.
+            `WaitTimeoutError`: The nodes were not ready within `timeout_s`.
+        """
+        with self._held() as state:
+            return single_nodes.wipe_nodes(state, nodes, timeout_s=self.timeout_s if wait else None)
+
+    # ------------------------------------------------------------------ membership
 
     @property
     def members(self) -> Members:
-        """Changes of members step by step: planned, begun, followed, taken back."""
+        """The step-by-step membership interface: plan, begin, follow or cancel a change."""
         return Members(self.directory, self._caller)
 
     def add_node(
         self, name: str | None = None, *, capacity: float = 1.0, zone: str = "", dc: str = ""
     ) -> str:
-        """Have one more server join; on return it owns its share. Its name."""
+        """Bootstrap a new node, and wait until it has streamed its share of the ring.
+
+        Args:
+            name: The node's name. The default is the first unused one of `n1`, `n2` and so on.
+            capacity: The node's relative capacity, which determines its share of the ring.
+            zone: The node's zone.
+            dc: The node's data center. This is required if the cluster has data centers.
+
+        Returns:
+            The name of the new node.
+
+        Raises:
+            `ContradictionError`: The name is in use, or another change started first.
+            `ConfigError`: The name or capacity is invalid.
+            `InvalidRequestError`: `dc` is missing or unknown, or the nodes rejected the change.
+            `NodeStartError`: The node failed to start.
+            `ClusterUnreachableError`: The existing nodes do not respond.
+            `WaitTimeoutError`: The change did not start within `timeout_s`, or did not finish
+                within 10 minutes. A change that has started continues in the background.
+            `KvctlError`: The change was rolled back.
+        """
         names = () if name is None else (name,)
-        wanted = joining(self.config, names, capacity=capacity, zone=zone, dc=dc)
-        self.members.carry_out(wanted, timeout_s=self.timeout_s)
-        return wanted.joining[0].name
+        change = joining(self.config, names, capacity=capacity, zone=zone, dc=dc)
+        self.members.carry_out(change, timeout_s=self.timeout_s)
+        return change.joining[0].name
 
     def remove_node(self, *nodes: str, lost: bool = False) -> None:
-        """Have nodes hand over what they own, and leave; they are gone on return.
+        """Decommission nodes: stream their data to the other nodes, then stop and delete them.
 
-        `lost`: their disks never return, and nobody waits for what is on them. Warns of what that
-        costs.
+        Args:
+            *nodes: The names of the nodes to remove.
+            lost: Whether to force-remove the nodes without streaming, because their disks are
+                permanently lost. This issues a Python warning if data may be lost, or if a node
+                is still running.
+
+        Raises:
+            `ConfigError`: A node does not exist.
+            `InvalidRequestError`: The removal is impossible, for example if no node would remain.
+            `ContradictionError`: Another membership change started first.
+            `ClusterUnreachableError`: The remaining nodes do not respond.
+            `WaitTimeoutError`: The change did not start within `timeout_s`, or did not finish
+                within 10 minutes. A change that has started continues in the background.
+            `KvctlError`: The change was rolled back.
         """
-        wanted = leaving(self.config, nodes, gives_up=lost)
-        self.members.carry_out(wanted, timeout_s=self.timeout_s)
+        change = leaving(self.config, nodes, gives_up=lost)
+        self.members.carry_out(change, timeout_s=self.timeout_s)
 
     def replace_node(self, node: str, *, lost: bool = False) -> str:
-        """Put a new server in the place of another, which is gone on return. The new one's name."""
-        wanted = replacing(self.config, node, gives_up=lost)
-        self.members.carry_out(wanted, timeout_s=self.timeout_s)
-        return wanted.joining[0].name
+        """Replace a node with a new one that has the same capacity, zone and data center.
 
-    # ------------------------------------------------------------------ what happens to links
+        Args:
+            node: The name of the node to decommission.
+            lost: Whether to force-remove the node without streaming, as in `remove_node`.
+
+        Returns:
+            The name of the new node. Raises the same errors as `add_node` and `remove_node`.
+        """
+        change = replacing(self.config, node, gives_up=lost)
+        self.members.carry_out(change, timeout_s=self.timeout_s)
+        return change.joining[0].name
+
+    # ------------------------------------------------------------------ network faults
 
     @property
     def network(self) -> Network:
-        """The links between the nodes. It needs no lock of the cluster, and no running node."""
+        """The network fault interface, which needs neither the cluster lock nor running nodes."""
         return Network(self.directory, self._caller)
 
     def partition(self, *groups: str | Sequence[str], for_s: float | None = None) -> Injected:
-        """Cut all links between groups of nodes, such as `"n1", "n2,n3"`; the fault's id.
+        """Create a network partition by dropping all messages between groups of nodes.
 
-        One group alone is cut off from the rest. Raises `InvalidRequestError`.
+        Args:
+            *groups: The sides of the partition, such as `"n1", "n2,n3"`. A single group is cut
+                off from all other nodes. With several, a node in no group keeps all its links.
+            for_s: Seconds after which the fault heals automatically.
+
+        Returns:
+            The fault's ID, which `heal` accepts.
+
+        Raises:
+            `InvalidRequestError`: A node is unknown or in two groups, or one side is empty.
         """
         return self.network.partition(groups, for_s=for_s)
 
     def isolate(
         self, *nodes: str, inward: bool = True, outward: bool = True, for_s: float | None = None
     ) -> Injected:
-        """Cut all links to (`inward`) and from (`outward`) nodes; the fault's id."""
+        """Cut nodes off from all other nodes. Clients can still reach them.
+
+        Args:
+            *nodes: The nodes to isolate. The nodes of `"@b"` keep their links to each other.
+            inward: Whether to drop messages sent to the nodes.
+            outward: Whether to drop messages sent by the nodes.
+            for_s: Seconds after which the fault heals automatically.
+
+        Returns:
+            The fault's ID, which `heal` accepts.
+
+        Raises:
+            `InvalidRequestError`: A node is unknown, or there is no link to cut.
+        """
         return self.network.isolate(nodes, inward=inward, outward=outward, for_s=for_s)
 
     def link(self, *links: str, **options: Any) -> Injected:
-        """Break links such as `n1>n2`; `options` are those of `FaultOptions`. The fault's id."""
+        """Drop, delay or duplicate messages on specific links.
+
+        Args:
+            *links: `"n1>n2"` for one direction or `"n1<>n2"` for both. Either end can be `*` for
+                all other nodes, or `@b` for the nodes in data center b.
+            **options: The fields of `FaultOptions`: `drop`, `loss`, `delay_ms`, `jitter_ms`,
+                `duplicate`, `messages`, `first` and `for_s`.
+
+        Returns:
+            The fault's ID, which `heal` accepts.
+
+        Raises:
+            `InvalidRequestError`: A link or an option value is invalid.
+        """
         return self.network.link(links, FaultOptions(**options))
 
     def faults(self) -> tuple[LinkFault, ...]:
-        """The faults in force, with the hits of all nodes."""
+        """Return the active network faults, oldest first, with hits summed over all nodes."""
         return self.network.faults()
 
     def heal(self, fault_id: str = "") -> Healed:
-        """Lift one fault, or all; what was lifted."""
+        """Heal one network fault or all of them. This does not start or resume nodes.
+
+        Args:
+            fault_id: The ID of the fault to heal. The default is all faults.
+
+        Returns:
+            A tuple of the faults that were healed.
+
+        Raises:
+            `InvalidRequestError`: No fault has that ID.
+        """
         return self.network.heal(fault_id)
 
-    # ------------------------------------------------------------------ what it holds
+    # ------------------------------------------------------------------ data
 
     @property
     def replicas(self) -> Replicas:
-        """The copies of keys: hints, comparisons, repair."""
+        """The interface for hinted handoff, Merkle tree comparison and anti-entropy repair."""
         return Replicas(self.directory)
 
     def backup(self, directory: Path | str) -> BackupDocument:
-        """Write all records into a directory, with every write that was acknowledged before.
+        """Back up all records, including every write that was acknowledged before this call.
 
-        Raises `InvalidRequestError` if there is a backup already, `OSError`, and what a scan does.
+        Args:
+            directory: The directory to write the backup to.
+
+        Returns:
+            A summary with the number of keys and bytes in the backup.
+
+        Raises:
+            `InvalidRequestError`: The directory already contains a backup.
+            `OSError`: The backup cannot be written.
+            `StoreError`: Reading failed, as it can for `Client.scan`.
         """
         with self.client() as client:
             r = backups.r_for_all_writes(self.config.quorum)
             return backups.write_backup(client, self.name, Path(directory), r=r)
 
     def restore(self, directory: Path | str, *, replace: bool = False) -> None:
-        """Make it hold the same as a backup. Unless it may `replace` records, it has to be empty.
+        """Restore a backup, so that the cluster holds the same records as the backup.
 
-        Raises `InvalidRequestError`, or why the first record that failed was not stored.
+        Args:
+            directory: A directory that `backup` wrote.
+            replace: Whether to overwrite existing keys and delete those that are not in the
+                backup. Otherwise the cluster must be empty.
+
+        Raises:
+            `InvalidRequestError`: The backup is invalid, or the cluster is not empty and
+                `replace` is false.
+            `StoreError`: A record could not be stored. The first such error is raised.
         """
         backups.read_summary(Path(directory))
         failures: list[StoreError] = []
@@ -409,25 +652,46 @@ class ClusterManager:
         if failures:
             raise failures[0]
 
-    # ------------------------------------------------------------------ what is true of it
+    # ------------------------------------------------------------------ monitoring
 
     def status(self, *, timeout_s: float = 1.0) -> ClusterStatus:
-        """The facts; a node that does not answer costs `timeout_s`, once."""
+        """Run a health check on every node, as `kvctl status` does.
+
+        Args:
+            timeout_s: Seconds to wait for responses. The nodes are queried in parallel, and a
+                node that does not respond in time is reported as `unresponsive`.
+
+        Returns:
+            The state of each node, and the active faults. `healthy` is true if all nodes are up.
+        """
         state = self._state
         status = observe(state.directory, state.config, state.run, timeout_s=timeout_s)
         missing = sidecars.missing_beside(state) if status.runs else []
         return status.among(self.network.remembered(), tuple(missing))
 
     def wait(self, condition: str, *, timeout_s: float = 30.0) -> float:
-        """Wait for what `kvctl wait` waits for; the seconds it took. Raises `WaitTimeoutError`."""
+        """Wait until a condition holds, as `kvctl wait` does.
+
+        Args:
+            condition: `"ready"`, `"converged"`, `"hints=0"`, `"noticed"`, or a liveness state
+                such as `"seen n3=down"`.
+            timeout_s: The maximum number of seconds to wait.
+
+        Returns:
+            The number of seconds waited.
+
+        Raises:
+            `InvalidRequestError`: The condition is invalid.
+            `WaitTimeoutError`: The condition was not met in time. The message gives the reason.
+        """
         return wait_for(self.directory, self.config, condition, timeout_s=timeout_s)
 
     def running_pids(self) -> dict[str, int]:
-        """Node → pid of those that have a process, paused ones included."""
+        """Return the pid of each node that has a process, including paused nodes, by node name."""
         return {node: process.pid for node, process in self._state.processes().items()}
 
     def stopping(self) -> set[str]:
-        """Nodes that were asked to stop, and still have a process."""
+        """Return the nodes that are being stopped but whose processes have not exited yet."""
         state = self._state
         return {node for node in state.processes() if state.run.node(node).wanted == STOPPED}
 
@@ -441,41 +705,89 @@ class ClusterManager:
         mode: str | None = None,
         n: int | None = None,
     ) -> QuorumChange:
-        """Change R, W or mode: in cluster.json, and live in every node that answers.
+        """Change R, W or the quorum mode without a restart. Omitted values stay the same.
 
-        Raises `ContradictionError` if N would change, which needs data moved; `ConfigError`.
+        The change is saved in `cluster.json`, and applied on every node that responds.
+
+        Args:
+            r: The read quorum.
+            w: The write quorum.
+            mode: `"sloppy"` or `"strict"`.
+            n: The replication factor, which must equal the current one.
+
+        Returns:
+            The new settings, and which nodes have confirmed them.
+
+        Raises:
+            `ContradictionError`: `n` differs from the current value; that requires moving data.
+            `ConfigError`: The resulting settings are invalid, such as R greater than N.
+            `InvalidRequestError`: A value has the wrong type.
         """
         numbers = {"quorum.n": n, "quorum.r": r, "quorum.w": w}
         return self.change_settings({**numbers, "quorum.mode": mode})
 
     def change_settings(self, wanted: Mapping[str, Any]) -> QuorumChange:
-        """Change settings by their full names: those of `quorum` live, the others as nodes start.
-        Raises `InvalidRequestError`, and what `set_quorum` raises."""
-        with self._held() as held:
-            return change_settings(held, wanted)
+        """Change several settings atomically, as `kvctl config set` does.
+
+        Quorum and autoscaler settings take effect immediately. The others take effect on each node
+        when it next starts.
+
+        Args:
+            wanted: New values by full setting name, such as `{"repair.keys_per_s": 500}`. A value
+                of None leaves the setting unchanged.
+
+        Returns:
+            The quorum settings, with the other changed values in `at_start`. Raises the same
+            errors as `set_quorum`.
+        """
+        with self._held() as state:
+            return change_settings(state, wanted)
 
     def set_autoscale(self, **changes: Any) -> None:
-        """Change settings of `AutoscaleConfig`, and start or end what watches the load."""
+        """Change the autoscaler's settings, and start or stop it accordingly.
+
+        Args:
+            **changes: Fields of `AutoscaleConfig`, such as `enabled=True, min=3, max=6`.
+
+        Raises:
+            `ConfigError`: The resulting settings are invalid.
+            `InvalidRequestError`: A value has the wrong type.
+        """
         self.change_settings({f"autoscale.{name}": value for name, value in changes.items()})
 
     def autoscaling(self) -> AutoscaleDocument:
-        """Its settings, and what it found when it last looked."""
+        """Return the autoscaler's settings, whether it is running, and its latest decision."""
         return sidecars.autoscale_document(self.directory, self.config)
 
     def set_gateway(self, settings: GatewaySettings | None) -> None:
-        """Let clients of Redis in, or no longer (None). Returns when they can connect."""
-        with self._held() as held:
-            sidecars.set_gateway(held, settings)
+        """Start, reconfigure or stop the Redis gateway, and wait until it accepts connections.
+
+        Args:
+            settings: The gateway's port and password file, or None to stop the gateway.
+
+        Raises:
+            `ConfigError`: The password file cannot be used.
+            `NodeStartError`: The port is in use, or the gateway failed to start.
+            `WaitTimeoutError`: The gateway did not accept connections in time.
+        """
+        with self._held() as state:
+            sidecars.set_gateway(state, settings)
 
     def gateway(self) -> GatewayDocument:
-        """Where clients of Redis connect, and whether they can."""
+        """Return the Redis gateway's port and pid, and whether it is accepting connections."""
         return sidecars.gateway_document(self.directory)
 
     def run_deferred(self, action_id: str) -> None:
-        """Do what was deferred under this id, if it is still meant; else nothing."""
-        with self._held() as held:
-            is_over = scheduled_actions.act(held, action_id)
-        if is_over:
+        """Run a scheduled action, unless a later command has canceled it.
+
+        The background processes behind `for_s` and `--ttl` call this method.
+
+        Args:
+            action_id: The ID under which the action is recorded in the registry.
+        """
+        with self._held() as state:
+            has_expired = scheduled_actions.act(state, action_id)
+        if has_expired:
             self.down()
 
     def _held(self) -> AbstractContextManager[HeldState]:
@@ -483,5 +795,5 @@ class ClusterManager:
 
     @property
     def _state(self) -> HeldState:
-        """What is written down now, for who only reads it."""
+        """The current configuration and run state, loaded without the lock for read-only use."""
         return HeldState(self.directory, self.config)

@@ -1,4 +1,4 @@
-"""Which nodes are meant: by their names, or with `@b` all of a data center."""
+"""Node selectors: names such as `n1,n2`, and `@b` for all nodes in data center b."""
 
 from __future__ import annotations
 
@@ -13,38 +13,36 @@ CENTER_MARK = "@"
 
 
 def nodes_by_center(config: ClusterConfig) -> dict[str, list[str]]:
-    """The nodes of each data center; empty where the cluster names none."""
-    return {
-        center: [spec.name for spec in config.nodes if spec.dc == center]
-        for center in config.replicas
-    }
+    """Return the node names in each data center, or an empty dict if there are no data centers."""
+    return {dc: [spec.name for spec in config.nodes if spec.dc == dc] for dc in config.replicas}
 
 
 def nodes_meant(centers: Mapping[str, Sequence[str]], words: Iterable[str]) -> list[str]:
-    """Names as they are, and `@b` as the names of all nodes of b; each once.
+    """Expand each `@dc` selector to its nodes, and return all node names without duplicates.
 
-    Raises `InvalidRequestError` for a data center that there is not.
+    Raises `InvalidRequestError` for an unknown data center.
     """
     names: dict[str, None] = {}
-    for word in words:
-        meant: Sequence[str] = [word]
-        if word.startswith(CENTER_MARK):
-            meant = _nodes_of(centers, word.removeprefix(CENTER_MARK))
-        names.update(dict.fromkeys(meant))
+    for selector in words:
+        selected: Sequence[str] = [selector]
+        if selector.startswith(CENTER_MARK):
+            selected = _nodes_of(centers, selector.removeprefix(CENTER_MARK))
+        names.update(dict.fromkeys(selected))
     return list(names)
 
 
 def chosen_nodes(config: ClusterConfig, words: Iterable[str]) -> tuple[str, ...]:
-    """The named nodes of a cluster, each once; all if none is named. `n1,n2` names two.
+    """Return the distinct nodes that the selectors match, or all nodes if there are no selectors.
 
-    Raises `ConfigError`, `InvalidRequestError`.
+    A selector can be a comma-separated list. Raises `ConfigError` for an unknown node, and
+    `InvalidRequestError` for an unknown data center.
     """
     names = nodes_meant(nodes_by_center(config), split_list(words))
     return tuple(config.node(name).name for name in names) or config.names
 
 
 def check_names(names: Sequence[str], given: Iterable[str]) -> None:
-    """Raises `InvalidRequestError` if one of the given names is no node."""
+    """Raise `InvalidRequestError` if any name in `given` is not in `names`."""
     for name in given:
         if name not in names:
             raise InvalidRequestError(

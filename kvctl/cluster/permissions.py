@@ -1,9 +1,9 @@
-"""What other users could read or change, and what kvctl must not change.
+"""Permission checks for `kvctl doctor`, and the `Diagnosis` type that all of its checks return.
 
-`KVCTL_HOME` may be a shared directory that has other files, too, so kvctl never changes its mode.
-The directories that kvctl makes in it are private, and the doctor makes them private again if
-necessary. kvctl does not change or delete a directory under `clusters/` that is no cluster and
-contains files of others.
+`KVCTL_HOME` may be a shared directory that contains other files, so kvctl never changes its mode.
+The directories that kvctl creates in it are private, and the doctor makes them private again if
+necessary. kvctl never modifies or deletes a directory under `clusters/` that is not a cluster and
+contains foreign files.
 """
 
 from __future__ import annotations
@@ -24,26 +24,26 @@ from kvctl_node.errors import StoreError
 
 
 class Diagnosis(NamedTuple):
-    """The fields of a `DoctorFinding`, and how to mend it."""
+    """The fields of a `DoctorFinding`, and a function that fixes the problem."""
 
     kind: str
     subject: str
     message: str
     fix: str
-    """What `mend` does, or what a person has to do."""
+    """A description of what `apply_fix` does, or instructions for the user."""
     mend: Callable[[], object] | None = None
-    """None: only a person can."""
+    """The function that fixes the problem, or None if it must be fixed manually."""
 
 
 def settle(diagnoses: Iterable[Diagnosis], fix: bool) -> list[DoctorFinding]:
-    """The findings; with `fix`, each is mended before the next thing is looked at."""
+    """Convert diagnoses to findings. With `fix`, apply each fix before running the next check."""
     findings = []
-    for one in diagnoses:
-        kind, subject, message, advice, mend = one
-        finding = DoctorFinding(kind, subject, message, advice, fixable=mend is not None)
-        if fix and mend is not None:
+    for diagnosis in diagnoses:
+        kind, subject, message, advice, apply_fix = diagnosis
+        finding = DoctorFinding(kind, subject, message, advice, fixable=apply_fix is not None)
+        if fix and apply_fix is not None:
             try:
-                mend()
+                apply_fix()
                 finding = replace(finding, fixed=True)
             except (StoreError, OSError) as error:
                 finding = replace(finding, fix=f"{finding.fix} (failed: {error})")
@@ -56,7 +56,7 @@ _OTHERS_WRITE = 0o022
 
 
 def shared_home_diagnoses(home: Path) -> Iterator[Diagnosis]:
-    """A home that other users can enter: what is open in it, and whether they can replace it."""
+    """Report exposed and replaceable files in a home directory that other users can access."""
     mode = stat.S_IMODE(home.stat().st_mode)
     if not mode & _OTHERS:
         return
@@ -71,12 +71,12 @@ def shared_home_diagnoses(home: Path) -> Iterator[Diagnosis]:
 
 
 def permission_diagnoses(subject: str, paths: list[Path]) -> Iterator[Diagnosis]:
-    """Those of these files and directories, all made by kvctl, that are not private."""
+    """Report the paths that other users can access. kvctl must have created all of `paths`."""
     for path in paths:
         try:
             mode = stat.S_IMODE(path.stat().st_mode)
         except OSError:
-            continue  # its absence is another finding
+            continue  # a missing file is reported separately
         if mode & _OTHERS:
             private = 0o700 if path.is_dir() else 0o600
             yield Diagnosis(
@@ -89,7 +89,7 @@ def permission_diagnoses(subject: str, paths: list[Path]) -> Iterator[Diagnosis]
 
 
 def foreign_diagnosis(directory: ClusterDirectory) -> Diagnosis:
-    """A directory under `clusters/` that is not kvctl's."""
+    """Report a directory under `clusters/` that kvctl did not create."""
     return Diagnosis(
         "foreign_directory",
         directory.name,

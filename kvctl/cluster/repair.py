@@ -1,7 +1,7 @@
-"""The copies of keys in one cluster: hints, comparisons by Merkle trees, repair.
+"""Replica maintenance: hinted handoff, Merkle tree comparison and anti-entropy repair.
 
-The nodes do the work, and go on when nobody listens any more. So whatever is begun here can also be
-left alone, as the dashboard does.
+The nodes do the work, and continue even if the caller disconnects. A caller such as the dashboard
+can therefore start an operation without waiting for it.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ POLL_INTERVAL_S = 0.05
 
 
 class Replicas:
-    """Every method raises `ClusterUnreachableError` if no node answers that is asked."""
+    """The hint and repair operations of one cluster.
+
+    Methods raise `ClusterUnreachableError` if none of the queried nodes responds.
+    """
 
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
@@ -46,40 +49,40 @@ class Replicas:
     # ------------------------------------------------------------------ hints
 
     def hints(self) -> HintsDocument:
-        """The writes that nodes keep for others."""
+        """Return the hints that are pending on each node."""
         with self._nodes() as nodes:
             return hints_document(nodes.ask_all(HINTS, NoArguments()), nodes.names)
 
     def hold_hints(self, held: bool) -> HintsDocument:
-        """Stop their delivery, or resume it; a node that restarts delivers again."""
+        """Pause hint delivery, or resume it if `held` is false. A restart also resumes it."""
         with self._nodes() as nodes:
             return hints_document(nodes.ask_all(HINTS_HOLD, HoldHints(held)), nodes.names)
 
     def push_hints(self, *holders: str, timeout_s: float = 0.0) -> HintsDocument:
-        """Deliver the hints of these nodes now (default: of all).
+        """Deliver the hints stored on `holders` (default: all nodes) immediately.
 
-        Returns those that are left when the time is over, or as soon as none of them can be
-        delivered: they are held, or their target is away.
+        Returns the remaining hints when the timeout expires, or as soon as none of them can be
+        delivered because delivery is paused or their targets are down.
         """
         with self._nodes() as nodes:
             names = _checked(nodes, holders)
-            answers = nodes.told(HANDOFF, names)
-            if not answers:
+            responses = nodes.told(HANDOFF, names)
+            if not responses:
                 verb = "is" if len(names) == 1 else "are"
                 raise ClusterUnreachableError(
                     f"{', '.join(names)} {verb} not responding",
                     hint="run `kvctl status` to see why",
                 )
             for _ in looks(timeout_s, every_s=POLL_INTERVAL_S):
-                if not timeout_s or _are_stuck(nodes, answers):
+                if not timeout_s or _are_stuck(nodes, responses):
                     break
-                answers = {**answers, **nodes.told(HANDOFF, answers)}
-        return hints_document(answers, names)
+                responses = {**responses, **nodes.told(HANDOFF, responses)}
+        return hints_document(responses, names)
 
     # ------------------------------------------------------------------ keys
 
     def delete_all(self) -> None:
-        """Delete every key at all its owners, so that nothing comes back later."""
+        """Delete every key on all of its replicas, so that no value can reappear."""
         with self._connected() as client:
             n = client.describe().quorum.n
             delete_found(client, client.scan(r=n), w=n)
@@ -87,28 +90,29 @@ class Replicas:
     # ------------------------------------------------------------------ comparisons
 
     def begin_comparison(self, one: str, other: str) -> None:
-        """Start to compare the Merkle trees of two nodes; it changes nothing."""
+        """Start a read-only comparison of two nodes' Merkle trees, without waiting for it."""
         with self._nodes() as nodes:
             next(compare(nodes, one, other, None, timeout_s=None))
 
     def compare(
         self, one: str, other: str, partition: int | None = None, *, timeout_s: float | None = None
     ) -> ComparisonRow | None:
-        """Compare two nodes, or one partition of theirs; None if they share nothing.
+        """Compare the Merkle trees of two nodes, optionally for a single token range.
 
-        Raises `InvalidRequestError`, `WaitTimeoutError`.
+        Returns None if the nodes share no ranges. Raises `InvalidRequestError` for an unknown node,
+        and `WaitTimeoutError`.
         """
-        found = None
+        result = None
         with self._nodes() as nodes:
             _checked(nodes, [one, other])
             for rows in compare(nodes, one, other, partition, timeout_s=timeout_s):
-                found = next(iter(rows.values()), found)
-        return found
+                result = next(iter(rows.values()), result)
+        return result
 
     def begin_repair(self, *nodes: str) -> None:
-        """Start to compare these nodes (default: all) with all others, and merge what differs."""
-        with self._nodes() as asked:
-            next(repair(asked, _checked(asked, nodes), timeout_s=None))
+        """Start a repair between `nodes` (default: all) and their peers, without waiting for it."""
+        with self._nodes() as admin:
+            next(repair(admin, _checked(admin, nodes), timeout_s=None))
 
     def repair(
         self,
@@ -117,31 +121,32 @@ class Replicas:
         timeout_s: float | None = None,
         on_progress: Callable[[Rows], None] = lambda rows: None,
     ) -> tuple[ComparisonRow, ...]:
-        """Compare nodes (default: all) with all others, and merge what differs, both ways.
+        """Run a two-way anti-entropy repair between `nodes` (default: all) and their peers.
 
-        `dc`: bring to this data center all that it lacks. `on_progress` is called now and then.
-        Returns a row for each pair. Raises `InvalidRequestError`, `WaitTimeoutError`.
+        With `dc`, bring that data center up to date with the others instead. `on_progress` is
+        called after each poll. Returns one row per pair of nodes. Raises `InvalidRequestError` for
+        an unknown node or data center, and `WaitTimeoutError`.
         """
         rows: Rows = {}
-        with self._nodes() as asked:
+        with self._nodes() as admin:
             if dc and nodes:
                 raise InvalidRequestError(
                     "--dc cannot be combined with node names",
                     hint="omit the node names; --dc repairs every node in the data center",
                 )
             if dc:
-                progress = repair_center(asked, dc, self._owners(asked, dc), timeout_s=timeout_s)
+                progress = repair_center(admin, dc, self._owners(admin, dc), timeout_s=timeout_s)
             else:
-                progress = repair(asked, _checked(asked, nodes), timeout_s=timeout_s)
+                progress = repair(admin, _checked(admin, nodes), timeout_s=timeout_s)
             for rows in progress:
                 on_progress(rows)
         return tuple(rows.values())
 
     def _owners(self, nodes: NodeCommands, dc: str) -> Sequence[Sequence[str]]:
-        """Of each partition. Raises `InvalidRequestError` if there is no such data center."""
-        centers = sorted(set(nodes.centers.values()) - {""})
-        if dc not in centers:
-            raise no_such_center(dc, centers)
+        """Return each range's replicas. Raises `InvalidRequestError` if `dc` is unknown."""
+        dcs = sorted(set(nodes.centers.values()) - {""})
+        if dc not in dcs:
+            raise no_such_center(dc, dcs)
         with self._connected() as client:
             return client.describe().ring.owners
 
@@ -153,7 +158,7 @@ class Replicas:
 
 
 def _checked(nodes: NodeCommands, given: Sequence[str]) -> Sequence[str]:
-    """The named nodes, all if none is. Raises `InvalidRequestError` for one that does not exist."""
+    """Return the given nodes, or all nodes if none. Raises `InvalidRequestError` if unknown."""
     names = split_list(given)
     check_names(nodes.names, names)
     return names or nodes.names
@@ -164,30 +169,30 @@ def hints_document(answers: Mapping[str, HintsAnswer], asked: Sequence[str]) -> 
     return HintsDocument(
         total=sum(queue.count for queue in queues),
         queues=tuple(queues),
-        dropped=sum(answer.dropped for answer in answers.values()),
+        dropped=sum(response.dropped for response in answers.values()),
         silent=tuple(name for name in asked if name not in answers),
     )
 
 
 def _queues(answers: Mapping[str, HintsAnswer]) -> list[HintQueueRow]:
-    """All queues of all holders that hold something."""
+    """Return the non-empty hint queues of all nodes, each labeled with its holder."""
     return [
         replace(queue, holder=holder)
-        for holder, answer in sorted(answers.items())
-        for queue in answer.queues
+        for holder, response in sorted(answers.items())
+        for queue in response.queues
         if queue.count
     ]
 
 
 def _are_stuck(nodes: NodeCommands, answers: Mapping[str, HintsAnswer]) -> bool:
-    """Whether nothing that is left can be delivered: held, or its target is away."""
+    """Return True if every remaining hint queue is paused or its target is down."""
     rows = nodes.told(GOSSIP, answers)
 
-    def is_away(queue: HintQueueRow) -> bool:
-        beliefs = rows.get(queue.holder, {})
+    def is_target_down(queue: HintQueueRow) -> bool:
+        liveness = rows.get(queue.holder, {})
         targets = [name for name, dc in nodes.centers.items() if queue.target in (name, f"@{dc}")]
         return bool(targets) and all(
-            name in beliefs and beliefs[name].state != "up" for name in targets
+            name in liveness and liveness[name].state != "up" for name in targets
         )
 
-    return all(queue.held or is_away(queue) for queue in _queues(answers))
+    return all(queue.held or is_target_down(queue) for queue in _queues(answers))

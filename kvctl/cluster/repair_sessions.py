@@ -1,8 +1,8 @@
-"""Following comparisons of Merkle trees that nodes were told to make.
+"""Starting anti-entropy sessions on nodes, and polling their progress.
 
-A node compares itself with a peer in the background of its loop; the command that starts it answers
-at once with a session number, and its progress is asked for under that number. A pair is compared
-by one of its two nodes, since a repair merges both ways.
+A node runs an exchange with a peer in the background. The command that starts the exchange
+immediately returns a session number, which is then used to query its progress. Only one node of
+each pair runs the exchange, because a repair merges in both directions.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from kvctl_node.protocol.admin_messages import (
 INTERRUPTED = "interrupted"
 _PAUSE_S = 0.05
 _MISSES_MAX = 5
-"""Questions in a row without an answer after which a node is given up."""
+"""The number of consecutive missed polls after which a node's sessions count as interrupted."""
 
 Pair = tuple[str, str]
 Row = Sequence[str]
@@ -39,24 +39,24 @@ Rows = dict[Pair, ComparisonRow]
 def compare(
     nodes: NodeCommands, one: str, other: str, partition: int | None, *, timeout_s: float | None
 ) -> Iterator[Rows]:
-    """Compare two nodes and change nothing; the row as it proceeds, the last time finished.
+    """Compare two nodes without repairing them, yielding progress until the session finishes.
 
-    Raises `InvalidRequestError`, `ClusterUnreachableError`, `WaitTimeoutError`.
+    Raises `InvalidRequestError`, `ClusterUnreachableError` or `WaitTimeoutError`.
     """
     if one == other:
         raise InvalidRequestError(f"cannot compare {one} with itself")
     session = nodes.ask_one(one, MERKLE, CompareRequest(other, partition)).session
-    followed = _Followed(nodes, {one: {other: session}}, {})
-    yield from followed.until_finished(timeout_s)
+    tracker = _Followed(nodes, {one: {other: session}}, {})
+    yield from tracker.until_finished(timeout_s)
 
 
 def repair(
     nodes: NodeCommands, chosen: Sequence[str], *, timeout_s: float | None
 ) -> Iterator[Rows]:
-    """Compare each chosen node (default: all) with every other and merge what differs.
+    """Repair each selected node (default: all) against every other node.
 
-    Yields the rows of all pairs as they proceed, the last time all finished. A pair whose node does
-    not answer is a row, too: interrupted. Raises `ClusterUnreachableError` if none answers,
+    Yields the rows of all pairs after each poll, until all are finished. A pair whose node does not
+    respond gets an `interrupted` row. Raises `ClusterUnreachableError` if no node responds, and
     `WaitTimeoutError`.
     """
     yield from _repair_pairs(nodes, _all_pairs(chosen or nodes.names, nodes.names), timeout_s)
@@ -65,74 +65,80 @@ def repair(
 def repair_center(
     nodes: NodeCommands, center: str, rows: Iterable[Row], *, timeout_s: float | None
 ) -> Iterator[Rows]:
-    """Bring everything to a data center that it lacks, once over each link, and there to all.
+    """Bring a data center up to date with the others, then repair its nodes against each other.
 
-    `rows`: the owners of each partition. Yields and raises as `repair` does.
+    Each range is transferred only once from each remote data center. `replica_sets` lists the
+    replicas of each range. Yields and raises as `repair` does.
     """
-    there = [name for name in nodes.names if nodes.centers[name] == center]
-    crossing: Rows = {}
-    for crossing in _repair_pairs(nodes, pairs_across(rows, nodes.centers, center), timeout_s):
-        yield crossing
-    for progress in _repair_pairs(nodes, _all_pairs(there, there), timeout_s):
-        yield {**crossing, **progress}
+    local_nodes = [name for name in nodes.names if nodes.centers[name] == center]
+    cross_dc: Rows = {}
+    for cross_dc in _repair_pairs(nodes, pairs_across(rows, nodes.centers, center), timeout_s):
+        yield cross_dc
+    for progress in _repair_pairs(nodes, _all_pairs(local_nodes, local_nodes), timeout_s):
+        yield {**cross_dc, **progress}
 
 
 def pairs_across(
     rows: Iterable[Row], centers: Mapping[str, str], center: str
 ) -> dict[str, list[str]]:
-    """Nodes of a data center, and with whom each is compared elsewhere: few pairs, which together
-    share every partition once with each other center."""
+    """Return the remote peers that each node in a data center should be repaired against.
+
+    The pairs are chosen greedily, so that a few of them cover every range for each remote data
+    center.
+    """
     pairs: dict[str, list[str]] = {}
     shared: dict[str, dict[Pair, set[int]]] = {}
-    for partition, row in enumerate(rows):
-        for far in row:
-            for near in row:
-                if centers[near] == center != centers[far]:
-                    among = shared.setdefault(centers[far], {})
-                    among.setdefault((near, far), set()).add(partition)
-    for among in shared.values():
-        left = set().union(*among.values())
-        while left:
-            near, far = max(among, key=lambda pair: len(among[pair] & left))
-            left -= among[near, far]
-            pairs.setdefault(near, []).append(far)
+    for partition, replicas in enumerate(rows):
+        for remote in replicas:
+            for local in replicas:
+                if centers[local] == center != centers[remote]:
+                    ranges_by_pair = shared.setdefault(centers[remote], {})
+                    ranges_by_pair.setdefault((local, remote), set()).add(partition)
+    for ranges_by_pair in shared.values():
+        uncovered = set().union(*ranges_by_pair.values())
+        while uncovered:
+            local, remote = max(
+                ranges_by_pair, key=lambda pair: len(ranges_by_pair[pair] & uncovered)
+            )
+            uncovered -= ranges_by_pair[local, remote]
+            pairs.setdefault(local, []).append(remote)
     return pairs
 
 
 def _all_pairs(chosen: Iterable[str], names: Iterable[str]) -> dict[str, list[str]]:
-    """Each of the chosen with every other, by the first of the two."""
-    wanted: dict[str, list[str]] = {}
+    """Pair each selected node with every other node, listing each pair only once."""
+    pairs: dict[str, list[str]] = {}
     for name in chosen:
-        wanted[name] = [peer for peer in names if peer != name and peer not in wanted]
-    return {name: peers for name, peers in wanted.items() if peers}
+        pairs[name] = [peer for peer in names if peer != name and peer not in pairs]
+    return {name: peers for name, peers in pairs.items() if peers}
 
 
 def _repair_pairs(
     nodes: NodeCommands, wanted: Mapping[str, Sequence[str]], timeout_s: float | None
 ) -> Iterator[Rows]:
-    """`wanted`: by the node that is told."""
-    answers = nodes.ask(
+    """Start and follow the repairs in `pairs`, which maps each initiating node to its peers."""
+    responses = nodes.ask(
         {name: RepairRequest(tuple(peers)) for name, peers in wanted.items()}, REPAIR
     )
-    if wanted and not answers:
+    if wanted and not responses:
         raise ClusterUnreachableError(
             f"cannot start the repair: no response from {', '.join(wanted)}",
             hint="run `kvctl status` to see why",
         )
-    sessions = {name: dict(answer.sessions) for name, answer in answers.items()}
+    sessions = {name: dict(response.sessions) for name, response in responses.items()}
     rows = {
         (name, peer): ComparisonRow(
             a=name, b=peer, state=INTERRUPTED, reason=f"{name} is not responding"
         )
         for name, peers in wanted.items()
-        if name not in answers
+        if name not in responses
         for peer in peers
     }
     yield from _Followed(nodes, sessions, rows).until_finished(timeout_s)
 
 
 class _Followed:
-    """Sessions under way, by the node that runs them and its peer."""
+    """The sessions in progress, indexed by initiating node and peer."""
 
     def __init__(
         self, nodes: NodeCommands, sessions: dict[str, dict[str, int]], rows: Rows
@@ -146,13 +152,13 @@ class _Followed:
                 rows[name, peer] = ComparisonRow(a=name, b=peer, state="waiting", finished=False)
 
     def until_finished(self, timeout_s: float | None) -> Iterator[Rows]:
-        """The rows after every look, until none is under way."""
+        """Yield the rows after every poll, until all sessions have finished."""
         for _ in looks(math.inf if timeout_s is None else timeout_s, every_s=_PAUSE_S):
             self._look()
             yield {
                 pair: row
                 for pair, row in self._rows.items()
-                if row.partitions or row.state != "equal"  # they share nothing
+                if row.partitions or row.state != "equal"  # omit pairs that share no ranges
             }
             if not self._sessions:
                 return
@@ -163,12 +169,15 @@ class _Followed:
         )
 
     def _look(self) -> None:
-        asked = {name: SessionsRequest(tuple(one.values())) for name, one in self._sessions.items()}
-        answers = self._nodes.ask(asked, REPAIR_STATUS) if asked else {}
+        requests = {
+            name: SessionsRequest(tuple(sessions.values()))
+            for name, sessions in self._sessions.items()
+        }
+        responses = self._nodes.ask(requests, REPAIR_STATUS) if requests else {}
         for name in list(self._sessions):
-            if name in answers:
+            if name in responses:
                 self._misses[name] = 0
-                self._take(name, answers[name].pairs)
+                self._take(name, responses[name].pairs)
             else:
                 self._misses[name] += 1
                 if self._misses[name] >= _MISSES_MAX:
@@ -177,9 +186,9 @@ class _Followed:
                 del self._sessions[name]
 
     def _take(self, name: str, pairs: Sequence[ComparisonRow]) -> None:
-        known = {row.session: row for row in pairs}
+        by_session = {row.session: row for row in pairs}
         for peer, session in list(self._sessions[name].items()):
-            row = known.get(session)
+            row = by_session.get(session)
             if row is None:
                 self._give_up(name, [peer], f"{name} was restarted")
                 continue
@@ -189,6 +198,6 @@ class _Followed:
 
     def _give_up(self, name: str, peers: list[str], reason: str) -> None:
         for peer in peers:
-            known = self._rows[name, peer]
-            self._rows[name, peer] = replace(known, state=INTERRUPTED, reason=reason, finished=True)
+            row = self._rows[name, peer]
+            self._rows[name, peer] = replace(row, state=INTERRUPTED, reason=reason, finished=True)
             del self._sessions[name][peer]

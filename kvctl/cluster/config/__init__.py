@@ -1,7 +1,7 @@
-"""What a cluster is made with, and how that changes.
+"""Creating, changing and explaining a cluster's configuration.
 
-* `up_options`: what `up` was asked for, merged with what the cluster was made with, or refused.
-* `config_changes`: which fields of a changed configuration file can be applied.
-* `applying`: R, W and mode at once, everything else from the next start on; autoscaling on and off.
-* `guarantees`: what settings promise, in plain words.
+* `up_options`: merges the options of `kvctl up` with the existing configuration, or rejects them.
+* `diff`: determines which changes in a configuration file can be applied.
+* `apply`: saves changed settings, and applies the quorum and autoscaler settings immediately.
+* `explain` and `quorum_overlap`: describe the guarantees that the settings provide.
 """

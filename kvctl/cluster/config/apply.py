@@ -1,14 +1,15 @@
-"""Settings that a node reads when it starts: written down now, used from its next start on.
+"""Applying setting changes to an existing cluster.
 
-Nodes may differ in them (`config_changes.APPLIED_AT_START`), so a running cluster takes them over
-one restart after the other.
+Most settings are saved immediately, and take effect on each node when it next starts. Nodes may run
+with different values of these settings (`diff.APPLIED_AT_START`), so a rolling restart applies
+them.
 
-R, W and mode are the exception: they change at once. `cluster.json` comes first,
-where nodes that start later find the new values. Then every running node is told. Until the last
-one has answered, some requests still use the old values. N is not changed this way: it would give
-keys other owners, so data has to move first.
+R, W and the quorum mode change immediately. `cluster.json` is written first, so that nodes that
+start later find the new values, and then every running node is notified. Some requests use the old
+values until the last node has responded. N cannot change this way, because keys would get different
+replicas and their data would have to move first.
 
-With those of autoscaling, its processes start or end.
+Changing an autoscaler setting starts or stops the autoscaler as needed.
 """
 
 from __future__ import annotations
@@ -32,10 +33,10 @@ _ASK_S = 2.0
 
 
 def change_settings(held: HeldState, wanted: Mapping[str, Any]) -> QuorumChange:
-    """Write settings down, all or none, and tell the nodes those of `quorum`; None keeps one.
+    """Save settings atomically, and send the quorum settings to the running nodes.
 
-    Raises `InvalidRequestError` for a value of another kind, `ContradictionError` if N would
-    change, `ConfigError` if they make no sense.
+    A value of None leaves a setting unchanged. Raises `InvalidRequestError` for a value of the
+    wrong type, `ContradictionError` if N would change, and `ConfigError` if the result is invalid.
     """
     before = config = held.config
     for name, value in wanted.items():
@@ -59,7 +60,7 @@ def change_settings(held: HeldState, wanted: Mapping[str, Any]) -> QuorumChange:
 
 
 def _tell_nodes(held: HeldState, quorum: QuorumConfig) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Which nodes use it now, and which learn it when they next start."""
+    """Send the quorum settings, and return the nodes that did and did not confirm them."""
     processes = held.processes()
     running = running_among(processes)
     request = ClientSetQuorum(0, quorum.r, quorum.w, quorum.mode)

@@ -1,15 +1,15 @@
-"""A configuration file given to a cluster that exists: what it changes, field by field.
+"""Field-by-field comparison of a configuration file with an existing cluster.
 
-Every field is compared, including those of sections and nodes. So no change in the file is silently
-ignored. There are three kinds of change:
+Every field is compared, including those of sections and nodes, so no change is silently ignored.
+There are three kinds of change:
 
-* **applied when nodes start** (`APPLIED_AT_START`): settings that may differ between nodes, and
-  that existing data does not depend on. They are saved while no node runs.
-* **set live** by another command: R, W and the mode.
-* **refused**: all other fields. Data on disk or promises to clients depend on them: the number of
-  partitions, the nodes, or how long a retry is recognised.
+* **Applied at startup** (`APPLIED_AT_START`): settings that may differ between nodes and that
+  existing data does not depend on. They are saved only while no node is running.
+* **Applied live** by `kvctl config set`: R, W and the quorum mode.
+* **Rejected**: all other fields, because data on disk or guarantees to clients depend on them.
+  Examples are the number of token ranges, the nodes, and the retry window.
 
-A port of 0 in the file leaves the choice to kvctl, and "" as the cluster's name does.
+A port of 0 or an empty cluster name in the file lets kvctl choose the value.
 """
 
 from __future__ import annotations
@@ -53,13 +53,16 @@ APPLIED_AT_START = frozenset(
         *(f"autoscale.{name}" for name in AutoscaleConfig.__struct_fields__),
     }
 )
-"""Not `repair.reap_grace_ms` or `timing.hint_ttl_ms`: hints that were kept under the old values are
-still there. Not limits of sizes: what is stored may be larger than the new one."""
+"""The settings that can change on an existing cluster, and take effect when a node starts.
+
+`repair.reap_grace_ms` and `timing.hint_ttl_ms` are excluded, because hints stored under the old
+values may still exist. Size limits are excluded, because stored data may exceed the new limit.
+"""
 _LIVE = {"r": "quorum.r", "w": "quorum.w", "mode": "quorum.mode"}
 CHANGEABLE = {**_LIVE, **{name: name for name in sorted(APPLIED_AT_START)}}
-"""What `kvctl config set` changes, by the name it has there."""
+"""The full names of the settings that `kvctl config set` can change, by command-line name."""
 EXPLAINED = {"n": "quorum.n", **_LIVE, "durability": "storage.durability"}
-"""What `kvctl config explain` can suppose."""
+"""The full names of the settings that `kvctl config explain` can vary, by command-line name."""
 _GIVEN_BY_KVCTL = frozenset({"cluster_id", "former_clusters", "made_at", "ports_chosen"})
 
 SET_LIVE = "run `kvctl config set NAME=VALUE` to change it without a restart"
@@ -79,21 +82,21 @@ _WAYS_OUT = {
     **dict.fromkeys(_LIVE.values(), SET_LIVE),
     **dict.fromkeys(_GIVEN_BY_KVCTL, _IDENTITY),
 }
-"""By the name of a setting, or its last word; all others are fixed for life."""
+"""Error hints by a setting's full name or last component. Other settings are immutable."""
 
 
 class Change(NamedTuple):
-    """What a cluster has, and what a file or an option asks for."""
+    """A field's current value, and the value that a file or option requests."""
 
     field: str
-    """`repair.keys_per_s`, `partitions`, `n2.zone`, `--zone n2`."""
+    """The field or option, such as `repair.keys_per_s`, `partitions`, `n2.zone` or `--zone n2`."""
     actual: object
     wanted: object
     way_out: str
-    """What to do if it is refused."""
+    """The hint to show if the change is rejected."""
 
     def refusal(self, cluster: str, *, why: str = "") -> ContradictionError:
-        """The error that names the field, both values and the way out."""
+        """Return an error that names the field and both values, and includes the hint."""
         return ContradictionError(
             f"the configuration file sets {self.field} to {_shown(self.wanted)}, but cluster "
             f"{cluster!r} has {_shown(self.actual)}{why}",
@@ -106,8 +109,7 @@ def _shown(value: object) -> str:
 
 
 def refuse_identity(name: str, file: ClusterConfig) -> None:
-    """Raises `ContradictionError` if a file for a new cluster has what only kvctl gives, or the
-    name of another one."""
+    """Raise `ContradictionError` if a new cluster's file sets a generated field or another name."""
     if file.name not in ("", name):
         raise ContradictionError(
             f"the configuration file has name {file.name!r}, but the cluster is {name!r}",
@@ -119,18 +121,19 @@ def refuse_identity(name: str, file: ClusterConfig) -> None:
 
 
 def fixed_changes(config: ClusterConfig, wanted: ClusterConfig) -> list[Change]:
-    """What a file would change that cannot be applied, in the configuration's order."""
-    return [one for one in _changes(config, wanted) if one.field not in APPLIED_AT_START]
+    """Return the file's changes that cannot be applied, in configuration order."""
+    return [change for change in _changes(config, wanted) if change.field not in APPLIED_AT_START]
 
 
 def apply_at_start(
     config: ClusterConfig, wanted: ClusterConfig, *, running: bool
 ) -> tuple[ClusterConfig, tuple[str, ...]]:
-    """The configuration with what may change while no node runs, and a sentence for each change.
+    """Apply the file's startup settings, and return the configuration and a message per change.
 
-    Raises `ContradictionError` naming the first change if a node is `running`.
+    Raises `ContradictionError`, naming the first change, if there are changes and `running` is
+    true.
     """
-    changes = [one for one in _changes(config, wanted) if one.field in APPLIED_AT_START]
+    changes = [change for change in _changes(config, wanted) if change.field in APPLIED_AT_START]
     if changes and running:
         raise changes[0]._replace(way_out=_DOWN_FIRST).refusal(config.name, why=" and is running")
     for change in changes:
@@ -145,37 +148,43 @@ _IN_WORDS = {int: "an integer", float: "a number", bool: "true or false"}
 
 
 def with_setting(config: ClusterConfig, field: str, value: object) -> ClusterConfig:
-    """The configuration with another value of `level`, or of `repair.keys_per_s`.
+    """Return the configuration with a new value for a field such as `repair.keys_per_s`.
 
-    The value may be as a person writes it. Raises `InvalidRequestError` if it is of another kind.
+    A string is converted to the field's type. Raises `InvalidRequestError` if the value cannot be
+    converted.
     """
     section_name, _, name = field.rpartition(".")
     section = getattr(config, section_name) if section_name else config
     kind = get_type_hints(type(section))[name]
     try:
         value = msgspec.convert(value, kind, strict=False)
-    except (msgspec.ValidationError, UnicodeEncodeError) as error:  # bytes that are no text
-        shown = field.removeprefix("quorum.")
-        wanted_kind = _IN_WORDS.get(kind, f"of type {kind}")
+    except (
+        msgspec.ValidationError,
+        UnicodeEncodeError,
+    ) as error:  # the string is not valid Unicode
+        display_name = field.removeprefix("quorum.")
+        type_name = _IN_WORDS.get(kind, f"of type {kind}")
         unit = " (milliseconds)" if name.endswith("_ms") else ""
-        raise InvalidRequestError(f"{shown} must be {wanted_kind}{unit}, not {value!r}") from error
+        raise InvalidRequestError(
+            f"{display_name} must be {type_name}{unit}, not {value!r}"
+        ) from error
     section = msgspec.structs.replace(section, **{name: value})
     return msgspec.structs.replace(config, **{section_name: section}) if section_name else section
 
 
 def with_quorum(config: ClusterConfig, quorum: QuorumConfig) -> ClusterConfig:
-    """The configuration with another N, R and W; settings that are too low for that N rise."""
-    least = {"limits.clock_entries": 2 * quorum.n + 4}
+    """Return the configuration with a new quorum, raising any limits that are too low for its N."""
+    minimums = {"limits.clock_entries": 2 * quorum.n + 4}
     if config.autoscale.enabled:
-        least |= {"autoscale.min": quorum.n, "autoscale.max": quorum.n}
+        minimums |= {"autoscale.min": quorum.n, "autoscale.max": quorum.n}
     values = setting_values(config)
-    for field, value in least.items():
+    for field, value in minimums.items():
         config = with_setting(config, field, max(value, values[field]))
     return msgspec.structs.replace(config, quorum=quorum)
 
 
 def with_capacities(config: ClusterConfig, capacities: Mapping[str, float]) -> ClusterConfig:
-    """The configuration in which the named nodes have these capacities."""
+    """Return the configuration with new capacities for the named nodes."""
     specs = tuple(
         msgspec.structs.replace(spec, capacity=capacities.get(spec.name, spec.capacity))
         for spec in config.nodes
@@ -184,33 +193,33 @@ def with_capacities(config: ClusterConfig, capacities: Mapping[str, float]) -> C
 
 
 def _changes(config: ClusterConfig, wanted: ClusterConfig) -> Iterator[Change]:
-    """Every field that differs, the nodes' names first: their fields are compared by name."""
+    """Yield every field that differs, starting with the node list, as nodes are matched by name."""
     if config.names != wanted.names:
         yield Change("nodes", ",".join(config.names), ",".join(wanted.names), MEMBERS)
-    ours, theirs = setting_values(config), setting_values(wanted)
-    for field in {**ours, **theirs}:
-        actual, value = ours.get(field), theirs.get(field)
+    current_values, requested_values = setting_values(config), setting_values(wanted)
+    for field in {**current_values, **requested_values}:
+        actual, value = current_values.get(field), requested_values.get(field)
         name = field.rpartition(".")[2]
-        is_given = field in _GIVEN_BY_KVCTL
-        is_left_to_kvctl = not value and (is_given or name == "name" or name.endswith("_port"))
-        if value != actual and not is_left_to_kvctl:
-            way_out = _WAYS_OUT.get(field) or _WAYS_OUT.get(name, FIXED_FOR_LIFE)
-            yield Change(field.removeprefix("nodes."), actual, value, way_out)
+        is_generated = field in _GIVEN_BY_KVCTL
+        is_unset = not value and (is_generated or name == "name" or name.endswith("_port"))
+        if value != actual and not is_unset:
+            hint = _WAYS_OUT.get(field) or _WAYS_OUT.get(name, FIXED_FOR_LIFE)
+            yield Change(field.removeprefix("nodes."), actual, value, hint)
 
 
 def setting_values(config: ClusterConfig) -> dict[str, Any]:
-    """Every setting by its full name."""
+    """Return the value of every setting by its full name."""
     return dict(_flatten(msgspec.to_builtins(config)))
 
 
 def _flatten(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    """`quorum.n` and 3; nodes by their name."""
+    """Yield pairs such as `("quorum.n", 3)`. The fields of a node are nested under its name."""
     if isinstance(value, dict):
         for name, inner in value.items():
             yield from _flatten(inner, f"{path}.{name}" if path else name)
     elif isinstance(value, tuple) and all(isinstance(inner, dict) for inner in value):
         for inner in value:
-            rest = {name: each for name, each in inner.items() if name != "name"}
+            rest = {name: item for name, item in inner.items() if name != "name"}
             yield from _flatten(rest, f"{path}.{inner['name']}")
     else:
         yield path, value

@@ -1,16 +1,16 @@
-"""What a setting of N, R, W and mode guarantees, and what it does not, in plain words.
+"""Explanations of what N, R, W and the quorum mode do and do not guarantee.
 
-Pure arithmetic and prose: the facts follow from overlapping quorums.
+This module is pure. The guarantees follow from quorum overlap:
 
-* R + W > N: any R replicas and any W replicas share one, so a read meets the last acknowledged
-  write, as long as both count only the same N owners.
-* 2W > N: any two write quorums share a replica, so at most one side of a partition can write.
-* A quorum of k out of N can be had while at most N - k of them are gone.
+* R + W > N: any R replicas and any W replicas overlap, so a read sees the last acknowledged write,
+  provided that both count only the same N primary replicas.
+* 2W > N: any two write quorums overlap, so at most one side of a network partition can write.
+* A quorum of k out of N is available while at most N - k replicas are down.
 
-In sloppy mode a stand-in counts in the place of an owner it can not reach. Sets of stand-ins on two
-sides of a partition share nobody, so both statements about overlap hold only while the owners are
-reachable. Source: DeCandia et al., "Dynamo: Amazon's Highly Available Key-value Store", SOSP 2007,
-sections 4.5 and 4.6.
+With a sloppy quorum, a fallback node counts in place of an unreachable primary replica. The
+fallback nodes on two sides of a partition are disjoint, so both overlap guarantees hold only while
+the primary replicas are reachable. Source: DeCandia et al., "Dynamo: Amazon's Highly Available
+Key-value Store", SOSP 2007, sections 4.5 and 4.6.
 """
 
 from __future__ import annotations
@@ -26,26 +26,25 @@ from kvctl.text.plural import counted
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 
-# ------------------------------------------------------------------ levels
-# What each level guarantees in a cluster of several data centers, and what a dark one does to it.
+# ------------------------------------------------------------------ consistency levels
 #
-# The facts follow from overlapping quorums, as in `quorums`: two majorities of the owners in one
-# center share one of them, and so do W and R of all owners where R + W > N. A data center is dark
-# when none of its nodes can be reached.
+# These guarantees also follow from quorum overlap: two majorities of the replicas in one data
+# center overlap, and so do W and R of all replicas if R + W > N. An outage means that none of a
+# data center's nodes is reachable.
 
 
 def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
-    """Each level, where the cluster has several data centers."""
+    """Yield an explanation of each consistency level, if the cluster has data centers."""
     replicas, quorum = config.replicas, config.quorum
     if not replicas:
         return
-    there = ", ".join(f"{majority(n)} of {n} in {dc}" for dc, n in replicas.items())
+    per_dc = ", ".join(f"{majority(n)} of {n} in {dc}" for dc, n in replicas.items())
     r, w, n = quorum.r, quorum.w, quorum.n
     yield LevelDocument(
         "local",
         config.level == "local",
         "Reads and writes wait for a majority of the replicas in the client's data center "
-        f"({there}); R and W are ignored. An acknowledged write is stored only in that data "
+        f"({per_dc}); R and W are ignored. An acknowledged write is stored only in that data "
         "center until it replicates to the others.",
         "A read sees writes made in its own data center immediately, and writes from other data "
         "centers once they have replicated.",
@@ -53,24 +52,24 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
         "write to the same key, the values become siblings.",
     )
     if r + w > n:
-        sees = (
+        visibility = (
             f"R+W = {r + w} > N = {n}, so a read sees every write acknowledged at this level, in "
             "any data center."
         )
     else:
-        sees = f"R+W = {r + w} <= N = {n}, so a read can miss the latest write."
+        visibility = f"R+W = {r + w} <= N = {n}, so a read can miss the latest write."
     yield LevelDocument(
         "quorum",
         config.level == "quorum",
         f"A write waits for W={w} and a read for R={r} of all {n} replicas, regardless of data "
         "center.",
-        sees,
+        visibility,
         _when_dark(replicas, quorum),
     )
     yield LevelDocument(
         "each",
         config.level == "each",
-        f"A write waits for a majority of the replicas in every data center ({there}), and a read "
+        f"A write waits for a majority of the replicas in every data center ({per_dc}), and a read "
         "waits for a majority in the client's data center; R and W are ignored.",
         "A read sees every write acknowledged at this level without contacting another data "
         "center.",
@@ -80,32 +79,36 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
 
 
 def _when_dark(replicas: Mapping[str, int], quorum: QuorumConfig) -> str:
-    """What goes on at `quorum` while one of the centers is dark."""
+    """Describe the effect of one data center's outage at the `quorum` level."""
     needed = {"writes": quorum.w, "reads": quorum.r}
     stopped_by: dict[str, list[str]] = {}
-    """What stops → the centers of which one is enough for that."""
-    for center, copies in replicas.items():
-        stops = [what for what, count in needed.items() if quorum.n - copies < count]
-        if stops:
-            stopped_by.setdefault(" and ".join(stops), []).append(center)
+    """Maps the operations that fail to the data centers whose outage alone makes them fail."""
+    for dc, replica_count in replicas.items():
+        failing = [
+            operations for operations, count in needed.items() if quorum.n - replica_count < count
+        ]
+        if failing:
+            stopped_by.setdefault(" and ".join(failing), []).append(dc)
     if not stopped_by:
         return (
             "Any one data center can be unreachable: the others still have enough replicas for a "
             "quorum."
         )
     return " ".join(
-        f"If data center {' or '.join(centers)} is unreachable, {what} fail."
-        for what, centers in stopped_by.items()
+        f"If data center {' or '.join(dcs)} is unreachable, {operations} fail."
+        for operations, dcs in stopped_by.items()
     )
 
 
-# ------------------------------------------------------------------ live changes
-# Which changes of N, R, W and mode a running cluster can make.
+# ------------------------------------------------------------------ quorum settings
 
 
 def changed_live(cluster: str, old: QuorumConfig, given: Mapping[str, object]) -> QuorumConfig:
-    """The new setting. Raises `ContradictionError` if N would change, which needs data moved;
-    `ConfigError` if the numbers contradict each other."""
+    """Return the quorum settings with `changes` applied, if a running cluster allows that.
+
+    Raises `ContradictionError` if N would change, which requires moving data, and `ConfigError` if
+    the result is invalid.
+    """
     new = msgspec.structs.replace(old, **given)
     if new.n != old.n:
         raise ContradictionError(
@@ -119,7 +122,7 @@ def changed_live(cluster: str, old: QuorumConfig, given: Mapping[str, object]) -
 
 
 def explain(quorum: QuorumConfig, durability: str = "os") -> ExplainDocument:
-    """The guarantees of a setting that was validated."""
+    """Return the guarantees of quorum settings that have already been validated."""
     return ExplainDocument(
         n=quorum.n,
         r=quorum.r,
@@ -177,10 +180,10 @@ def _reads_see_writes(quorum: QuorumConfig) -> Guarantee:
 
 
 def leaves_out_earlier_writes(before: QuorumConfig, quorum: QuorumConfig) -> bool:
-    """Whether reads see every write acknowledged under `quorum`, but perhaps not all older ones.
+    """Return True if reads see all writes acknowledged under `quorum`, but may miss older ones.
 
-    An R as large as before meets what W met before. With a smaller one, writes count that are older
-    than `before`, and nobody knows with which W they were made.
+    If R has not decreased, it still overlaps every write quorum that it overlapped before. With a
+    smaller R, writes older than `before` matter too, and their W is unknown.
     """
     if quorum.r + quorum.w <= quorum.n:
         return False

@@ -1,4 +1,4 @@
-"""Whether a read meets the last write: the sentence with which a read explains itself, too."""
+"""The explanation of quorum overlap, in its own module so that `get --explain` loads quickly."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from kvctl.text.plural import counted
 
 
 def overlap(n: int, r: int, w: int, mode: str) -> str:
-    """What R+W and N say about a read after a write."""
+    """Describe whether a read is guaranteed to see the latest acknowledged write."""
     if r + w <= n:
         return (
             f"R+W <= N ({r}+{w} <= {n}), so read and write quorums do not always overlap: a read "

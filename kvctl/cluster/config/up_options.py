@@ -1,8 +1,7 @@
-"""Merging what `up` was asked for with what the cluster was made with.
+"""The options of `kvctl up`, and how they merge with an existing configuration.
 
-`up` is idempotent. An option that is left out keeps the cluster's value. An option that contradicts
-the cluster is refused before anything is changed, with a hint that names the command for such a
-change.
+`up` is idempotent. An omitted option keeps the cluster's value. An option that conflicts with the
+cluster is rejected before anything changes, with a hint that names the command for that change.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from kvctl_node.config.data_centers import majority, usual_replicas
 from kvctl_node.errors import ConfigError
 
 PORTS_PER_NODE = 3
-"""Client, peer and event port, in this order from the base port."""
+"""The client, peer and event ports, numbered in that order from the base port."""
 DEFAULT_NODES = 5
 DEFAULT_REPLICAS = 3
 
@@ -40,7 +39,7 @@ Value = TypeVar("Value")
 
 @dataclass(frozen=True, slots=True)
 class UpOptions:
-    """The options of `up`; None (or an empty mapping) means: not given."""
+    """The options of `kvctl up`. None or an empty mapping means that an option was not given."""
 
     nodes: int | None = None
     replicas: int | None = None
@@ -48,29 +47,29 @@ class UpOptions:
     w: int | None = None
     mode: str | None = None
     level: str | None = None
-    """In which data centers a request needs a quorum."""
+    """The consistency level, which determines where a request needs a quorum."""
     durability: str | None = None
     partitions: int | None = None
     base_port: int | None = None
     capacity: Mapping[str, float] = field(default_factory=dict)
     zone: Mapping[str, str] = field(default_factory=dict)
     dc: Mapping[str, int] = field(default_factory=dict)
-    """How many nodes each data center has."""
+    """The number of nodes in each data center."""
     dc_replicas: Mapping[str, int] = field(default_factory=dict)
-    """How many copies of a key each data center holds."""
+    """The replication factor of each data center."""
     config: ClusterConfig | None = None
-    """A configuration file, read and validated; the other options take precedence over it."""
+    """A parsed and validated configuration file. The other options take precedence over it."""
     ephemeral: bool | None = None
-    """The cluster's directory is removed when it is stopped."""
+    """Whether the cluster's directory is deleted when the cluster stops."""
     ttl_s: float | None = None
-    """The cluster stops itself this many seconds after it was started."""
+    """Seconds after which the cluster stops automatically."""
 
 
 def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str, ...]]:
-    """The configuration of a cluster that does not exist yet, without identity and ports.
+    """Return a new cluster's configuration, without an ID or ports, and messages for the user.
 
-    Returns it with the announcements a person should see. Raises `ContradictionError` if the
-    options contradict the file they came with, `ConfigError` if the result is impossible.
+    Raises `ContradictionError` if the options conflict with each other or with the configuration
+    file, and `ConfigError` if the result is invalid.
     """
     base = options.config
     announcements: tuple[str, ...] = ()
@@ -109,25 +108,23 @@ def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str,
 
 
 def _with_centers(options: UpOptions) -> ClusterConfig:
-    """A cluster of several data centers, its nodes numbered throughout. Raises `ConfigError`."""
-    wanted = options.dc
-    if options.nodes not in (None, sum(wanted.values())):
+    """Return a configuration with nodes numbered across data centers. Raises `ConfigError`."""
+    nodes_per_dc = options.dc
+    if options.nodes not in (None, sum(nodes_per_dc.values())):
         raise ContradictionError(
             f"-n {options.nodes} does not match the total number of nodes in --dc "
-            f"({sum(wanted.values())})",
+            f"({sum(nodes_per_dc.values())})",
             hint="omit -n",
         )
-    centers = [center for center, count in wanted.items() for _ in range(count)]
-    replicas = dict(options.dc_replicas) or usual_replicas(centers)
+    dcs = [dc for dc, count in nodes_per_dc.items() for _ in range(count)]
+    replicas = dict(options.dc_replicas) or usual_replicas(dcs)
     if options.replicas is not None:
-        replicas = dict.fromkeys(wanted, options.replicas)
-    return msgspec.structs.replace(
-        _usual_config(centers, sum(replicas.values())), replicas=replicas
-    )
+        replicas = dict.fromkeys(nodes_per_dc, options.replicas)
+    return msgspec.structs.replace(_usual_config(dcs, sum(replicas.values())), replicas=replicas)
 
 
 def _usual_config(centers: Sequence[str], n: int) -> ClusterConfig:
-    """One node for each entry of `centers`, and majorities of the N replicas."""
+    """Return a configuration with majority quorums and one node per entry in `node_dcs`."""
     nodes = tuple(NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate(centers, 1))
     return with_quorum(ClusterConfig(nodes), QuorumConfig(n=n, r=majority(n), w=majority(n)))
 
@@ -140,8 +137,8 @@ def _small_cluster_sentence(count: int, quorum: QuorumConfig) -> str:
 
 
 def overlay(base: ClusterConfig, options: UpOptions) -> ClusterConfig:
-    """`base` with every option that was given in its place. Raises `ConfigError`."""
-    replicas = None if base.replicas else options.replicas  # there, each center has its own
+    """Return `base` with the given options applied. Raises `ConfigError`."""
+    replicas = None if base.replicas else options.replicas  # N is per data center there
     quorum = QuorumConfig(
         n=_given(replicas, base.quorum.n),
         r=_given(options.r, base.quorum.r),
@@ -178,7 +175,7 @@ def _given(wanted: Value | None, kept: Value) -> Value:
 
 
 def number_ports(nodes: tuple[NodeSpec, ...], base_port: int) -> tuple[NodeSpec, ...]:
-    """Consecutive ports from `base_port`, three a node. Raises `ConfigError` past 65535."""
+    """Assign each node three consecutive ports. Raises `ConfigError` if any is out of range."""
     last = base_port + PORTS_PER_NODE * len(nodes) - 1
     if base_port < 1 or last > 65535:
         raise ConfigError(
@@ -197,12 +194,12 @@ def number_ports(nodes: tuple[NodeSpec, ...], base_port: int) -> tuple[NodeSpec,
 
 
 def check_contradictions(config: ClusterConfig, options: UpOptions, *, ephemeral: bool) -> None:
-    """Raises `ContradictionError`, naming the first option that contradicts an existing cluster."""
-    for option, actual, wanted, way_out in _claims(config, options, ephemeral):
-        if wanted is not None and wanted != actual:
+    """Raise `ContradictionError` for the first option that conflicts with an existing cluster."""
+    for option, actual, requested, hint in _claims(config, options, ephemeral):
+        if requested is not None and requested != actual:
             raise ContradictionError(
-                f"cluster {config.name!r} {_conflict(option, actual, wanted)}",
-                hint=f"omit {option.split()[0]} to keep the current value, or {way_out}",
+                f"cluster {config.name!r} {_conflict(option, actual, requested)}",
+                hint=f"omit {option.split()[0]} to keep the current value, or {hint}",
             )
     if options.config is not None:
         for change in fixed_changes(config, overlay(options.config, options)):
@@ -221,12 +218,12 @@ def _conflict(option: str, actual: object, wanted: object) -> str:
 
 
 def _claims(config: ClusterConfig, options: UpOptions, ephemeral: bool) -> Iterator[Change]:
-    """What `up` was told about the cluster, beside what is the case."""
-    centers = Counter(spec.dc for spec in config.nodes if spec.dc)
+    """Yield each option's requested value along with the cluster's current value."""
+    nodes_per_dc = Counter(spec.dc for spec in config.nodes if spec.dc)
     yield Change("-n", len(config.nodes), options.nodes, MEMBERS)
     for dc, count in options.dc.items():
-        way_out = MEMBERS if centers[dc] else FIXED_FOR_LIFE
-        yield Change(f"--dc {dc}", centers[dc], count, way_out)
+        hint = MEMBERS if nodes_per_dc[dc] else FIXED_FOR_LIFE
+        yield Change(f"--dc {dc}", nodes_per_dc[dc], count, hint)
     for dc, count in options.dc_replicas.items():
         yield Change(f"--replicas {dc}", config.replicas.get(dc, 0), count, FIXED_FOR_LIFE)
     actuals = set(config.replicas.values()) or {config.quorum.n}

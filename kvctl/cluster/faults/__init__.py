@@ -1,5 +1,5 @@
-"""Network faults.
+"""Network fault injection.
 
-* `fault_links`: which links a partition or an isolation means.
-* `injection`: sets, lists and lifts faults in running nodes.
+* `links`: resolves a partition, an isolation or a link expression to directed links.
+* `injection`: injects, lists and heals faults on the nodes.
 """

@@ -1,16 +1,16 @@
-"""Breaking the network of a running cluster: cutting links, making them slow, listing, healing.
+"""Injecting, listing and healing network faults in a cluster.
 
-A fault is sent to every node at either end of its links. The nodes apply it, keep it, and lift it
-when its time is over (`kvctl_node.protocol.link_fault`). kvctl only assigns the ids, so faults do
-not depend on a kvctl process.
+A fault is sent to every node at either end of its links. The nodes apply it, persist it, and remove
+it when it expires (`kvctl_node.protocol.link_fault`). kvctl only assigns the IDs, so faults do not
+depend on a running kvctl process.
 
-A node that does not answer (it is down, paused, or hangs) has the fault written into its
-`faults.json`, where it finds it when it next starts or goes on. The same with healing. So `heal`
-leaves no fault behind, whoever set it, and needs nothing kvctl remembers.
+If a node does not respond because it is down, paused or hung, the fault is written to its
+`faults.json`, which the node reads when it starts or resumes. Healing works the same way. `heal`
+therefore removes every fault, regardless of who injected it, and does not depend on the registry.
 
-The list of active faults comes from the nodes, or from the file of a node that does not answer. The
-run state remembers only which ids were used, and in which words a fault was asked for: `@b` means
-servers that join b later, too, and they get the fault before they start.
+The list of active faults comes from the nodes, or from the file of a node that does not respond.
+The registry records only the IDs used so far and each fault's original selectors. `@b` also matches
+nodes that join data center b later, and they receive the fault before they start.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ from kvctl_node.protocol.link_fault import (
 
 
 class FaultOptions(NamedTuple):
-    """What a new fault does; see `LinkFault`. `for_s` seconds from now it is over."""
+    """The effect of a new fault (see `LinkFault`), which expires after `for_s` seconds if set."""
 
     drop: bool = False
     loss: float = 0.0
@@ -67,44 +67,44 @@ class FaultOptions(NamedTuple):
 
 
 class Injected(str):
-    """The id of a new fault, which `heal` takes, and what became of it."""
+    """The ID of a new fault, which `heal` accepts, with details of where it was applied."""
 
     fault: LinkFault
     told: tuple[str, ...]
-    """Nodes at which it is in force."""
+    """The nodes on which the fault is already active."""
     later: tuple[str, ...]
-    """Nodes that do not answer; they take it from their directory when they start or go on."""
+    """The nodes that did not respond. They load the fault from disk when they start or resume."""
 
     def __new__(cls, fault: LinkFault, told: tuple[str, ...], later: tuple[str, ...]) -> Injected:
-        made = super().__new__(cls, fault.id)
-        made.fault, made.told, made.later = fault, told, later
-        return made
+        instance = super().__new__(cls, fault.id)
+        instance.fault, instance.told, instance.later = fault, told, later
+        return instance
 
 
 class Healed(tuple[LinkFault, ...]):
-    """The faults that were lifted, each with the hits of all nodes together."""
+    """The faults that were healed, each with its hits summed over all nodes."""
 
     later: tuple[str, ...]
-    """Nodes that have a process and do not answer; they find it lifted when they go on."""
+    """The nodes that have a process but did not respond. They drop the faults when they resume."""
 
     def __new__(cls, faults: Iterable[LinkFault], later: tuple[str, ...]) -> Healed:
-        made = super().__new__(cls, faults)
-        made.later = later
-        return made
+        instance = super().__new__(cls, faults)
+        instance.later = later
+        return instance
 
     @property
     def faults(self) -> tuple[LinkFault, ...]:
-        """The same, as earlier releases named them."""
+        """The faults as a plain tuple, for compatibility with earlier releases."""
         return tuple(self)
 
 
 class Network:
-    """The links between the nodes of one cluster. Each method is one command, done on return.
+    """The network faults of one cluster. Each method has taken effect when it returns.
 
-    Those that change something hold the faults' lock. It is not the lock of the cluster: partitions
-    are made while nodes join, and `heal` must not wait for a command that waits for nodes to see
-    each other. No node has to be up. Every method raises `ClusterNotFoundError` if there is no
-    cluster.
+    Methods that change faults hold the fault lock, not the cluster lock. This allows a partition
+    while nodes are joining, and keeps `heal` from blocking on a command that is waiting for nodes
+    to reach each other. No node needs to be running. Methods raise `ClusterNotFoundError` if the
+    cluster does not exist.
     """
 
     def __init__(self, directory: ClusterDirectory, caller: Caller = Caller()) -> None:  # noqa: B008
@@ -113,13 +113,13 @@ class Network:
         self._registry = Registry(directory.home)
 
     def partition(self, groups: Sequence[Sequence[str]], *, for_s: float | None = None) -> Injected:
-        """Cut all links between groups of nodes. One group alone is cut off from the rest.
+        """Cut all links between groups of nodes, or between a single group and all other nodes.
 
-        `["n1", "n2,n3"]` are two groups, as on the command line. Nodes in no group keep all their
+        `["n1", "n2,n3"]` means two groups, as on the command line. Nodes in no group keep all their
         links. Raises `InvalidRequestError`.
         """
-        meant = LinksMeant.said("partition", groups)
-        return self._inject(meant, FaultOptions(drop=True, for_s=for_s))
+        selector = LinksMeant.said("partition", groups)
+        return self._inject(selector, FaultOptions(drop=True, for_s=for_s))
 
     def isolate(
         self,
@@ -130,16 +130,17 @@ class Network:
         for_s: float | None = None,
     ) -> Injected:
         """Cut all links to (`inward`) and from (`outward`) nodes. Raises `InvalidRequestError`."""
-        meant = LinksMeant.said("isolate", [nodes], inward=inward, outward=outward)
-        return self._inject(meant, FaultOptions(drop=True, for_s=for_s))
+        selector = LinksMeant.said("isolate", [nodes], inward=inward, outward=outward)
+        return self._inject(selector, FaultOptions(drop=True, for_s=for_s))
 
     def link(self, links: Sequence[str], options: FaultOptions) -> Injected:
-        """Drop, lose, delay or duplicate on links such as `n1>n2`. Raises `InvalidRequestError`."""
+        """Drop, delay or duplicate messages on links like `n1>n2`. Raises `InvalidRequestError`."""
         return self._inject(LinksMeant.said("link", [links]), options)
 
     def cover(self, joining: Sequence[str]) -> None:
-        """Put the faults in force at new servers, too, as far as they are meant. They are in the
-        configuration, and do not run yet.
+        """Extend the active faults to the joining nodes that their selectors match.
+
+        The nodes must be in the configuration, but not running yet.
         """
         if not self._run.faults:
             return
@@ -147,42 +148,42 @@ class Network:
             for fault in self._active(config):
                 links = {link for link in self._meant_now(config, fault) if {*link} & {*joining}}
                 if links:
-                    whole = tuple(sorted(links.union(fault.links)))
-                    self._tell(config, replace(fault, links=whole, hits=0))
+                    all_links = tuple(sorted(links.union(fault.links)))
+                    self._tell(config, replace(fault, links=all_links, hits=0))
 
     def _meant_now(self, config: ClusterConfig, fault: LinkFault) -> tuple[Link, ...]:
-        """The links that the words of a fault mean by now; none if nobody remembers them."""
-        meant = self._run.faults.get(fault.id, LinksMeant(fault.kind))
-        since_gone = {name for link in fault.links for name in link}.difference(config.names)
+        """Return the links that a fault's selector matches, or none if it was not recorded."""
+        selector = self._run.faults.get(fault.id, LinksMeant(fault.kind))
+        departed = {name for link in fault.links for name in link}.difference(config.names)
         try:
-            return meant.among((*config.names, *since_gone), nodes_by_center(config))
+            return selector.among((*config.names, *departed), nodes_by_center(config))
         except InvalidRequestError:
-            return ()  # a side of it has nobody left
+            return ()  # one side has no nodes left
 
     def faults(self) -> tuple[LinkFault, ...]:
-        """Those in force, oldest first: links of all nodes united, hits of all nodes summed.
+        """Return the active faults, oldest first, with links and hits merged over all nodes.
 
-        Takes no lock.
+        This method takes no lock.
         """
         return self._active(self._directory.load())
 
     def remembered(self) -> tuple[LinkFault, ...]:
-        """Those in force, as the nodes' files have them: asks nobody. Their hits may be older."""
+        """Return the active faults from the nodes' files, without queries. Hits may be stale."""
         return _in_force(self._in_files(_node_directories(self._directory)))
 
     def heal(self, fault_id: str = "") -> Healed:
-        """Lift one fault, or all; on return they are, wherever somebody answers or nobody runs.
+        """Heal one fault, or all faults, immediately on every responsive or stopped node.
 
-        Raises `InvalidRequestError` if there is no fault of that id, `HomeError`.
+        Raises `InvalidRequestError` for an unknown ID, and `HomeError`.
         """
         with self._held() as config:
             if fault_id:
                 self._check_known(config, fault_id)
-            return self._heal(config, str(fault_id))  # only the id of an `Injected` is sent
+            return self._heal(config, str(fault_id))  # convert an `Injected` to a plain ID
 
     @contextmanager
     def _held(self) -> Iterator[ClusterConfig]:
-        self._directory.load()  # before the lock, so that a missing cluster leaves no lock behind
+        self._directory.load()  # fail first, so that a missing cluster gets no lock file
         with self._caller.lock(self._directory.faults_lock_path):
             yield self._directory.load()
 
@@ -191,9 +192,10 @@ class Network:
         return self._registry.read(self._directory.name)
 
     def _inject(self, meant: LinksMeant, options: FaultOptions) -> Injected:
-        """Put a fault in force; on return it is, at every node that answers.
+        """Inject a fault, which is active on every responsive node when this method returns.
 
-        Raises `InvalidRequestError` if it makes no sense or a node refuses; then it is nowhere.
+        Raises `InvalidRequestError` if the fault is invalid or a node rejects it. In that case, no
+        node keeps the fault.
         """
         with self._held() as config:
             fault = self._new_fault(config, meant, options)
@@ -206,12 +208,12 @@ class Network:
     def _new_fault(
         self, config: ClusterConfig, meant: LinksMeant, options: FaultOptions
     ) -> LinkFault:
-        """A fault with an id of its own, which is remembered."""
+        """Create a fault with a new ID, and record its selector in the registry."""
         links = meant.among(config.names, nodes_by_center(config))
         effect = options._asdict()
         for_s = effect.pop("for_s")
         expires_ms = None if for_s is None else _now_ms() + round(for_s * 1000)
-        numbers = [number_of(one.id) for one in self._active(config)]
+        numbers = [number_of(active.id) for active in self._active(config)]
         number = 1 + max([self._run.faults_made, *numbers])
         fault = LinkFault(
             id=f"f{number}", kind=meant.kind, links=links, expires_ms=expires_ms, **effect
@@ -224,33 +226,37 @@ class Network:
         return fault
 
     def _tell(self, config: ClusterConfig, fault: LinkFault) -> Injected:
-        """Set it at every node at its links, or in the file of one that does not answer."""
+        """Send a fault to the nodes on its links, or write it to the files of unresponsive ones."""
         arguments = {name: fault.at(name) for name in config.names if fault.touches(name)}
-        answers = self._ask(config, FAULT_SET, arguments)
-        later = tuple(name for name in arguments if name not in answers)
-        for name in later:
+        responses = self._ask(config, FAULT_SET, arguments)
+        unresponsive = tuple(name for name in arguments if name not in responses)
+        for name in unresponsive:
             path = self._file_of(name)
-            kept = _kept(path)
-            others = [one for one in kept if one.id != fault.id]
-            hits = sum(one.hits for one in kept if one.id == fault.id)
+            stored = _kept(path)
+            others = [existing for existing in stored if existing.id != fault.id]
+            hits = sum(existing.hits for existing in stored if existing.id == fault.id)
             _rewrite(path, [*others, replace(arguments[name], hits=hits)])
-        return Injected(fault, tuple(name for name in arguments if name in answers), later)
+        return Injected(fault, tuple(name for name in arguments if name in responses), unresponsive)
 
     def _active(self, config: ClusterConfig) -> tuple[LinkFault, ...]:
-        answers = self._ask(config, FAULTS, dict.fromkeys(config.names, NoArguments()))
-        found = [one for answer in answers.values() for one in answer.faults]
-        silent = [name for name in _node_directories(self._directory) if name not in answers]
-        return _in_force([*found, *self._in_files(silent)])
+        responses = self._ask(config, FAULTS, dict.fromkeys(config.names, NoArguments()))
+        found = [fault for response in responses.values() for fault in response.faults]
+        unresponsive = [
+            name for name in _node_directories(self._directory) if name not in responses
+        ]
+        return _in_force([*found, *self._in_files(unresponsive)])
 
     def _heal(self, config: ClusterConfig, fault_id: str) -> Healed:
-        answers = self._ask(config, FAULT_LIFT, dict.fromkeys(config.names, LiftRequest(fault_id)))
-        lifted = [one for answer in answers.values() for one in answer.lifted]
+        responses = self._ask(
+            config, FAULT_LIFT, dict.fromkeys(config.names, LiftRequest(fault_id))
+        )
+        healed = [fault for response in responses.values() for fault in response.lifted]
         for name in _node_directories(self._directory):
-            if name not in answers:
-                lifted.extend(_lift_in_file(self._file_of(name), fault_id))
+            if name not in responses:
+                healed.extend(_lift_in_file(self._file_of(name), fault_id))
         self._registry.update(self._directory.name, lambda run: _without(run, fault_id))
-        silent = [name for name in config.names if name not in answers]
-        return Healed(united(lifted), tuple(locate(self._directory, self._run, silent)))
+        unresponsive = [name for name in config.names if name not in responses]
+        return Healed(united(healed), tuple(locate(self._directory, self._run, unresponsive)))
 
     def _check_known(self, config: ClusterConfig, fault_id: str) -> None:
         active = [fault.id for fault in self._active(config)]
@@ -268,7 +274,7 @@ class Network:
         command: AdminCommand[Arguments, Answer],
         arguments: Mapping[str, Arguments],
     ) -> dict[str, Answer]:
-        """Ask those of the nodes that may answer: they have a process that is not paused."""
+        """Send a command to the named nodes that have a process and are not paused."""
         running = running_among(locate(self._directory, self._run, arguments))
         if not running:
             return {}
@@ -283,22 +289,26 @@ class Network:
 
 
 def _in_force(found: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
-    """What several nodes know of the faults, without those whose time is over."""
+    """Merge the faults reported by several nodes, and drop the expired ones."""
     now_ms = _now_ms()
-    return united(one for one in found if one.expires_ms is None or one.expires_ms > now_ms)
+    return united(fault for fault in found if fault.expires_ms is None or fault.expires_ms > now_ms)
 
 
 def _without(run: ClusterRun, fault_id: str) -> ClusterRun:
-    """The run state without one fault, or without any."""
-    left = {one: fault for one, fault in run.faults.items() if fault_id and one != fault_id}
-    return replace(run, faults=left)
+    """Return the run state without the given fault, or without any fault if the ID is empty."""
+    remaining = {
+        other_id: selector
+        for other_id, selector in run.faults.items()
+        if fault_id and other_id != fault_id
+    }
+    return replace(run, faults=remaining)
 
 
-# ------------------------------------------------------------------ nodes that cannot be asked
+# ------------------------------------------------------------------ fault files
 
 
 def _node_directories(directory: ClusterDirectory) -> list[str]:
-    """Every node that has a directory, also one that the configuration does not name any more."""
+    """Return the name of every node directory, including those of unconfigured nodes."""
     folder = directory.path / NODES_FOLDER
     try:
         return sorted(path.name for path in folder.iterdir() if path.is_dir())
@@ -309,7 +319,7 @@ def _node_directories(directory: ClusterDirectory) -> list[str]:
 
 
 def _kept(path: Path) -> tuple[LinkFault, ...]:
-    """The faults in a node's file; none if it is missing or damaged, as the node sees it."""
+    """Return the faults in a file. Like the node, treat a missing or corrupt file as empty."""
     try:
         return decode_faults(path.read_bytes())
     except (FileNotFoundError, InvalidRequestError):
@@ -319,12 +329,12 @@ def _kept(path: Path) -> tuple[LinkFault, ...]:
 
 
 def _lift_in_file(path: Path, fault_id: str) -> list[LinkFault]:
-    """Take one fault, or all, out of a node's file; those taken out."""
-    kept = _kept(path)
-    lifted = [fault for fault in kept if fault_id in ("", fault.id)]
-    if lifted:
-        _rewrite(path, [fault for fault in kept if fault not in lifted])
-    return lifted
+    """Remove one fault, or all faults, from a node's file, and return the removed ones."""
+    stored = _kept(path)
+    healed = [fault for fault in stored if fault_id in ("", fault.id)]
+    if healed:
+        _rewrite(path, [fault for fault in stored if fault not in healed])
+    return healed
 
 
 def _rewrite(path: Path, faults: list[LinkFault]) -> None:

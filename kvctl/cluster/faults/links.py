@@ -1,14 +1,14 @@
-"""Which directed links a partition, an isolation or a description of links means.
+"""Resolution of partitions, isolations and link expressions to directed links.
 
-    partition n1,n2 n3,n4      n1, n2 ┃ n3, n4     no message crosses ┃, in either direction
-                                   └─ n5 ─┘         n5, in no group, keeps all its links
-    partition n1,n2            n1, n2 ┃ all the others
-    partition @a @b            no message between two data centers
-    isolate n1 --in            every link to n1; n1 is still heard
-    link 'n1>n2' 'n3<>*'       that one; n3 with everybody, both ways
+    partition n1,n2 n3,n4      n1, n2 ┃ n3, n4     no message crosses ┃ in either direction
+                                   └─ n5 ─┘         n5 is in no group, and keeps all its links
+    partition n1,n2            n1, n2 ┃ all other nodes
+    partition @a @b            no message passes between the two data centers
+    isolate n1 --in            every link to n1; messages from n1 still arrive
+    link 'n1>n2' 'n3<>*'       n1 to n2 only; n3 and every other node, in both directions
 
-A node in no group is a bridge: each side sees the bridge up and the other side down. The command
-prints which nodes are bridges. With a single group, all other nodes form the second one.
+A node in no group is a bridge: each side sees the bridge as up and the other side as down. The
+command prints which nodes are bridges. With a single group, all other nodes form the second one.
 """
 
 from __future__ import annotations
@@ -29,37 +29,41 @@ EVERYBODY = "*"
 
 
 class LinksMeant(msgspec.Struct, frozen=True):
-    """Which links a person meant, in the person's words: they hold for servers that join later."""
+    """The links of a fault as the user specified them, so that they also match future nodes."""
 
     kind: str
-    """`partition`, `isolate` or `link`."""
+    """One of `partition`, `isolate` or `link`."""
     words: tuple[tuple[str, ...], ...] = ()
-    """In groups, which matter only to a partition."""
+    """The selectors, in groups. Only a partition distinguishes the groups."""
     inward: bool = True
     outward: bool = True
 
     @classmethod
-    def said(cls, kind: str, words: Iterable[str | Sequence[str]], **ways: bool) -> LinksMeant:
-        """As they are typed: each word is a group, with commas. Raises `InvalidRequestError`."""
-        return cls(kind, tuple(tuple(split_list(word)) for word in words), **ways)
+    def said(
+        cls, kind: str, words: Iterable[str | Sequence[str]], **directions: bool
+    ) -> LinksMeant:
+        """Parse groups of comma-separated selectors. Raises `InvalidRequestError`."""
+        return cls(kind, tuple(tuple(split_list(group)) for group in words), **directions)
 
     def among(self, names: Sequence[str], centers: Centers) -> tuple[Link, ...]:
-        """Those between nodes of these names. Raises `InvalidRequestError`."""
+        """Return the matching links among the given nodes. Raises `InvalidRequestError`."""
         if self.kind == "partition":
             sides = [nodes_meant(centers, group) for group in self.words]
             return partition_links(names, sides)[0]
-        words = [word for group in self.words for word in group]
+        selectors = [selector for group in self.words for selector in group]
         if self.kind == "isolate":
-            return isolate_links(names, words, centers, inward=self.inward, outward=self.outward)
-        return described_links(names, words, centers)
+            return isolate_links(
+                names, selectors, centers, inward=self.inward, outward=self.outward
+            )
+        return described_links(names, selectors, centers)
 
 
 def partition_links(
     names: Sequence[str], groups: Sequence[Sequence[str]]
 ) -> tuple[tuple[Link, ...], tuple[str, ...]]:
-    """The links between the groups, both ways, and the nodes left as bridges.
+    """Return the links between the groups, in both directions, and the bridge nodes.
 
-    Raises `InvalidRequestError` for unknown nodes, one in two groups, or an empty side.
+    Raises `InvalidRequestError` for an unknown node, a node in two groups, or an empty side.
     """
     sides = [tuple(dict.fromkeys(group)) for group in groups if group]
     check_names(names, [name for side in sides for name in side])
@@ -79,12 +83,12 @@ def partition_links(
             hint="list two groups, as in `kvctl partition n1,n2 n3,n4,n5`",
         )
     links = [
-        (one, other)
+        (sender, receiver)
         for side in sides
-        for one in side
-        for another in sides
-        if another is not side
-        for other in another
+        for sender in side
+        for other_side in sides
+        if other_side is not side
+        for receiver in other_side
     ]
     return tuple(sorted(links)), rest
 
@@ -97,16 +101,16 @@ def isolate_links(
     inward: bool,
     outward: bool,
 ) -> tuple[Link, ...]:
-    """The links to (`inward`) and from (`outward`) each isolated node.
+    """Return the links to (`inward`) and from (`outward`) each isolated node.
 
-    `@b` is cut off as a whole: its nodes keep their links to each other. Raises
-    `InvalidRequestError` for unknown nodes, or if there is nobody to be cut off from.
+    `@b` is isolated as a unit, so its nodes keep their links to each other. Raises
+    `InvalidRequestError` for an unknown node, or if there is no link to cut.
     """
     links: set[Link] = set()
-    for word in words:
-        side = nodes_meant(centers, [word])
+    for selector in words:
+        side = nodes_meant(centers, [selector])
         check_names(names, side)
-        others = [one for one in names if one not in side]
+        others = [node for node in names if node not in side]
         links.update((other, name) for other in others for name in side if inward)
         links.update((name, other) for other in others for name in side if outward)
     if not links:
@@ -117,10 +121,10 @@ def isolate_links(
 def described_links(
     names: Sequence[str], descriptions: Iterable[str], centers: Centers = ONE_CENTER
 ) -> tuple[Link, ...]:
-    """The links in `n1>n2` (one way), `n1<>n2` (both ways); `*` stands for all other nodes, `@b`
-    for those of a data center.
+    """Return the links in expressions such as `n1>n2` (one direction) and `n1<>n2` (both).
 
-    Raises `InvalidRequestError` for anything else, and for unknown nodes.
+    `*` matches all other nodes, and `@b` the nodes in data center b. Raises `InvalidRequestError`
+    for a malformed expression or an unknown node.
     """
     links: set[Link] = set()
     for description in descriptions:
@@ -133,29 +137,29 @@ def described_links(
                 f"invalid link {description!r}",
                 hint="use 'n1>n2' for one direction or 'n1<>n2' for both, including the quotes",
             )
-        for one in _meant(names, sender, centers):
-            for other in _meant(names, receiver, centers):
-                if one != other:
-                    links.add((one, other))
-                    links.update({(other, one)} if both_ways else ())
+        for source in _meant(names, sender, centers):
+            for target in _meant(names, receiver, centers):
+                if source != target:
+                    links.add((source, target))
+                    links.update({(target, source)} if both_ways else ())
     return tuple(sorted(links))
 
 
 def link_words(links: Iterable[Link]) -> list[str]:
-    """What `described_links` takes for these links."""
-    known = set(links)
-    words = []
-    for one, other in sorted(known):
-        if (other, one) not in known:
-            words.append(f"{one}>{other}")
-        elif one < other:
-            words.append(f"{one}<>{other}")
-    return words
+    """Return expressions for the links, in the syntax that `parse_links` accepts."""
+    link_set = set(links)
+    expressions = []
+    for sender, receiver in sorted(link_set):
+        if (receiver, sender) not in link_set:
+            expressions.append(f"{sender}>{receiver}")
+        elif sender < receiver:
+            expressions.append(f"{sender}<>{receiver}")
+    return expressions
 
 
 def _meant(names: Sequence[str], word: str, centers: Centers) -> Sequence[str]:
     if word == EVERYBODY:
         return names
-    meant = nodes_meant(centers, [word])
-    check_names(names, meant)
-    return meant
+    selected = nodes_meant(centers, [word])
+    check_names(names, selected)
+    return selected

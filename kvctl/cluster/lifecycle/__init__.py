@@ -1,8 +1,8 @@
-"""What runs, and what does not.
+"""Starting and stopping clusters, nodes and their background processes.
 
-* `bring_up`: one `up`, and one `down`.
-* `single_nodes`: starts, stops, kills, pauses and wipes nodes.
-* `deferral`: ends what was asked for a time only.
-* `beside`: starts and ends what runs beside the nodes: the gateway, autoscaling.
-* `earlier_names`: all of this under its old names, for programs written against earlier releases.
+* `up_down`: implements `kvctl up` and `kvctl down`.
+* `nodes`: starts, stops, kills, pauses and wipes individual nodes.
+* `scheduled_actions`: undoes an action when its `--for` or `--ttl` expires.
+* `sidecars`: starts and stops the Redis gateway and the autoscaler.
+* `upgrade`: migrates data from earlier releases before nodes start.
 """

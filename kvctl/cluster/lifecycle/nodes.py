@@ -1,17 +1,18 @@
-"""Starting, stopping, killing, pausing and wiping nodes; each returns when it is done.
+"""Starting, stopping, killing, pausing and wiping nodes. Each function waits for its effect.
 
-    start    the node serves again, and the running nodes and it see each other
-    stop     SIGTERM: it finished its turn, committed and is gone; SIGKILL after the grace
-    kill     SIGKILL: it is gone, as in a crash, and counts as dead until it is started
-    pause    SIGSTOP: it stands still with its sockets open, as a stalled machine does
-    resume   SIGCONT: it runs again
-    wipe     stopped, its data deleted, started again if it ran or should have run
+    start    the node is serving, and it and the other running nodes can reach each other
+    stop     SIGTERM: the node finishes its turn, commits and exits; SIGKILL after a grace period
+    kill     SIGKILL: the node crashes, and counts as dead until it is started
+    pause    SIGSTOP: the node freezes with its sockets open, like a stalled host
+    resume   SIGCONT: the node continues
+    wipe     the node is stopped and its data deleted; it restarts if it was running or dead
 
-All functions take a `HeldState`, that is, their caller holds the cluster's lock.
+The functions take a `LockedState`, so the caller must hold the cluster's lock. A `timeout_s` of
+None means not to wait for the nodes to become ready.
 
-A wiped node starts with an empty disk under its old name. If it used a dot a second time, that dot
-would name two values, and an acknowledged write would be lost. So kvctl reads the highest actor
-epoch from the disk before it is deleted, and passes it to the node at the start.
+A wiped node starts with an empty disk under its old name. If it reused a dot, that dot would
+identify two values, and an acknowledged write would be lost. kvctl therefore reads the highest
+actor epoch from the disk before deleting it, and passes that epoch to the node at startup.
 """
 
 from __future__ import annotations
@@ -48,20 +49,21 @@ from kvctl_node.runtime.fd_limits import check_hard_limit, node_files
 from kvctl_node.storage.offline_identity import read_past_identity
 
 LOST_EPOCHS = 1 << 20
-"""Added to the last known actor epoch when a disk to be wiped cannot be read: more epochs than a
-node begins between two looks at it."""
+"""The amount added to the last known actor epoch if a disk cannot be read before it is wiped.
+
+It exceeds the number of epochs that a node can start between two status queries.
+"""
 _SIGNAL_S = 10.0
 
 
 def start_nodes(
     held: HeldState, wanted: Sequence[str], *, timeout_s: float | None = None
 ) -> tuple[str, ...]:
-    """Start those of the nodes that have no process, and wait until all of `wanted` are ready; here
-    and below, `timeout_s` None means not to wait.
+    """Start the selected nodes that have no process, and wait until all selected nodes are ready.
 
-    A paused node has a process and is left alone: `resume` is for that. Returns the nodes started.
-    Raises `ClusterUnreachableError` beside nodes of a version that speaks another protocol;
-    `PortTakenError`, `NodeStartError`, `WaitTimeoutError`.
+    Returns the nodes that were started. Raises `ContradictionError` for a paused node, which needs
+    `resume`, and `ClusterUnreachableError` if a running node uses an incompatible protocol. Also
+    raises `PortTakenError`, `NodeStartError` or `WaitTimeoutError`.
     """
     names = held.chosen(wanted)
     end_displaced(held, names)
@@ -77,7 +79,7 @@ def start_nodes(
                 held.directory, held.config, processes, names, timeout_s=timeout_s
             )
         except NodeStartError:
-            # One that was killed a moment ago may still have seemed to run: it is started as well.
+            # A node that was just killed may have appeared to be running, so start it too.
             gone = {name for name in names if state_of(processes[name]) is ProcessState.GONE}
             if not gone or not gone.isdisjoint(started):
                 raise
@@ -89,7 +91,7 @@ def start_nodes(
 def _start_missing(
     held: HeldState, names: Sequence[str], processes: dict[str, ProcessIdentity]
 ) -> list[str]:
-    """Start those of the nodes that are not among `processes`, and add them; returns them."""
+    """Start the nodes that are not in `processes`, add them to it, and return their names."""
     down = [name for name in names if name not in processes]
     _refuse_paused(names, processes)
     if down:
@@ -99,24 +101,27 @@ def _start_missing(
     held.remember_wanted(names, RUNNING)
     try:
         for name in down:
-            known = held.run.node(name)
-            processes[name] = spawn_node(held.directory, name, held.config.cluster_id, known)
+            node_run = held.run.node(name)
+            processes[name] = spawn_node(held.directory, name, held.config.cluster_id, node_run)
     except KvctlError:
-        # Nobody killed what could not be started: it is stopped.
+        # A node that could not be spawned did not crash, so record it as stopped, not dead.
         held.remember_wanted([name for name in down if name not in processes], STOPPED)
         raise
     finally:
-        held.remember(  # those found by searching, too
-            {name: replace(held.run.node(name), **one._asdict()) for name, one in processes.items()}
+        held.remember(  # also records processes that were found by scanning
+            {
+                name: replace(held.run.node(name), **identity._asdict())
+                for name, identity in processes.items()
+            }
         )
     return down
 
 
 def check_open_files(config: ClusterConfig) -> None:
-    """Raises `OpenFilesError` if a node of this cluster may open fewer files than it needs."""
+    """Raise `OpenFilesError` if the open file limit is too low for this cluster's nodes."""
     count = len(config.nodes)
-    who = config.nodes[0].name if count == 1 else f"each of the {count} nodes"
-    check_hard_limit(node_files(config).total, who)
+    subject = config.nodes[0].name if count == 1 else f"each of the {count} nodes"
+    check_hard_limit(node_files(config).total, subject)
 
 
 def _refuse_paused(names: Sequence[str], processes: dict[str, ProcessIdentity]) -> None:
@@ -131,35 +136,35 @@ def _refuse_paused(names: Sequence[str], processes: dict[str, ProcessIdentity]) 
 def stop_nodes(
     held: HeldState, wanted: Sequence[str] = (), *, grace_s: float = GRACE_S, then: str = STOPPED
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Stop the nodes cleanly. Returns (those that ran, those of them that had to be killed).
+    """Stop nodes gracefully. Return the nodes that were running, and those that needed SIGKILL.
 
-    `then`: what is wanted of them afterwards, for the next command if this one is interrupted.
+    `desired_state` is recorded first, so that the next command finds it if this one is interrupted.
     """
     names = held.chosen(wanted)
     held.remember_snapshots(held.ask_running(names))
     held.remember_wanted(names, then)
     processes = held.processes(names)
-    stubborn = end_processes(list(processes.values()), grace_s=grace_s)
+    forced = end_processes(list(processes.values()), grace_s=grace_s)
     held.remember_gone(names)
-    killed = tuple(name for name, identity in processes.items() if identity in stubborn)
+    killed = tuple(name for name, identity in processes.items() if identity in forced)
     return tuple(processes), killed
 
 
 def restart_nodes(
     held: HeldState, wanted: Sequence[str], *, timeout_s: float | None
 ) -> tuple[str, ...]:
-    """Stop the nodes cleanly and start them. Returns all of them."""
+    """Stop nodes gracefully, start them again, and return their names."""
     names = held.chosen(wanted)
-    refuse_strangers(held.processes(one for one in held.config.names if one not in names))
+    refuse_strangers(held.processes(name for name in held.config.names if name not in names))
     check_room(held.directory, names)
     stop_nodes(held, names)
     return start_nodes(held, names, timeout_s=timeout_s)
 
 
 def kill_nodes(held: HeldState, wanted: Sequence[str]) -> tuple[str, ...]:
-    """SIGKILL the nodes; they are gone on return. Returns those that had a process.
+    """Send SIGKILL to nodes, wait for them to exit, and return those that had a process.
 
-    They still count as wanted, hence as dead: a crash is what this is for.
+    Their desired state stays `running`, so they are reported as dead, as after a real crash.
     """
     names = held.chosen(wanted)
     processes = held.processes(names)
@@ -169,20 +174,21 @@ def kill_nodes(held: HeldState, wanted: Sequence[str]) -> tuple[str, ...]:
 
 
 def pause_nodes(held: HeldState, wanted: Sequence[str]) -> tuple[str, ...]:
-    """SIGSTOP the nodes; they stand still on return. Raises `ContradictionError` if one is down."""
+    """Pause nodes with SIGSTOP. Raises `ContradictionError` if a named node is down."""
     return _stop_or_continue(held, wanted, signal.SIGSTOP, ProcessState.PAUSED, "pause")
 
 
 def resume_nodes(held: HeldState, wanted: Sequence[str]) -> tuple[str, ...]:
-    """SIGCONT the nodes; they run on return. Raises `ContradictionError` if one is down."""
+    """Resume nodes with SIGCONT. Raises `ContradictionError` if a named node is down."""
     return _stop_or_continue(held, wanted, signal.SIGCONT, ProcessState.RUNNING, "resume")
 
 
 def _stop_or_continue(
     held: HeldState, wanted: Sequence[str], number: signal.Signals, state: ProcessState, verb: str
 ) -> tuple[str, ...]:
-    """Signal all, wait for all. Returns those whose state changed; without names, of all nodes
-    those that have a process.
+    """Signal nodes, wait until they reach `target`, and return those whose state changed.
+
+    Without selectors, this signals every node that has a process.
     """
     names = held.chosen(wanted)
     processes = held.processes(names)
@@ -192,7 +198,9 @@ def _stop_or_continue(
             f"cannot {verb} {', '.join(missing)}: not running",
             hint=f"run `kvctl start {' '.join(missing)}`",
         )
-    changed = {name: one for name, one in processes.items() if state_of(one) is not state}
+    changed = {
+        name: process for name, process in processes.items() if state_of(process) is not state
+    }
     held.remember_wanted(processes, RUNNING)
     for identity in changed.values():
         send_signal(identity, number)
@@ -206,40 +214,44 @@ def _stop_or_continue(
 def wipe_nodes(
     held: HeldState, wanted: Sequence[str], *, timeout_s: float | None
 ) -> tuple[str, ...]:
-    """Delete the nodes' data; those that ran, or were dead, run again, empty, on return.
+    """Delete the nodes' data, restart those that were running or dead, and return all names.
 
-    A dead node is included because a disk too damaged to start from is what a wipe mends. Returns
-    all wiped.
+    Dead nodes are restarted because wiping is the fix for a disk that is too corrupt to start from.
     """
     names = held.chosen(wanted)
-    refuse_strangers(held.processes(one for one in held.config.names if one not in names))
+    refuse_strangers(held.processes(other for other in held.config.names if other not in names))
     running = held.processes(names)
-    again = [name for name in names if name in running or held.run.node(name).wanted == RUNNING]
-    if again:
-        stop_nodes(held, again, then=RUNNING)
+    to_restart = [
+        name for name in names if name in running or held.run.node(name).wanted == RUNNING
+    ]
+    if to_restart:
+        stop_nodes(held, to_restart, then=RUNNING)
     for name in names:
         _remember_past(held, name)
         _delete_data(held, name)
-    if again:
-        start_nodes(held, again, timeout_s=timeout_s)
+    if to_restart:
+        start_nodes(held, to_restart, timeout_s=timeout_s)
     return names
 
 
 def _remember_past(held: HeldState, name: str) -> None:
-    """Note the highest generation and actor epoch a stopped node ever used, before it forgets."""
-    known = held.run.node(name)
+    """Record a stopped node's highest generation and actor epoch before its disk is deleted."""
+    node_run = held.run.node(name)
     disk = read_past_identity(held.directory.node(name))
     if disk is None:
-        past = (known.generation, known.actor_epoch + LOST_EPOCHS)
+        highest = (node_run.generation, node_run.actor_epoch + LOST_EPOCHS)
     else:
-        past = (max(known.generation, disk.generation), max(known.actor_epoch, disk.actor_epoch))
-    held.remember_of([name], generation=past[0], actor_epoch=past[1])
+        highest = (
+            max(node_run.generation, disk.generation),
+            max(node_run.actor_epoch, disk.actor_epoch),
+        )
+    held.remember_of([name], generation=highest[0], actor_epoch=highest[1])
 
 
 def _delete_data(held: HeldState, name: str) -> None:
-    """Delete all a stopped node's directory holds, except its logs: all or nothing, by one rename.
+    """Delete everything in a stopped node's directory except its logs, atomically by a rename.
 
-    A half-emptied directory would look like a damaged disk rather than a new one.
+    A partially emptied directory would look like a corrupt disk rather than a new one.
     """
     path = held.directory.node(name)
     if not path.exists():

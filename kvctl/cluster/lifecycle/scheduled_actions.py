@@ -1,12 +1,12 @@
-"""Deferred actions: the end of `--for 10s` and of `--ttl 10m`.
+"""Scheduled actions, which run when a `--for 10s` or `--ttl 10m` expires.
 
-`kvctl pause n1 --for 10s` returns at once, so that a script can see what the cluster does
-meanwhile. The pause ends after ten seconds even if every kvctl has ended by then: a detached
-process waits and acts (`kvctl.deferred`).
+`kvctl pause n1 --for 10s` returns immediately, so that a script can observe the cluster during the
+pause. The pause ends after ten seconds even if no kvctl command is running by then, because a
+detached process (`kvctl.deferred`) waits and resumes the node.
 
-The registry says which action is still wanted. A command that changes the node in between removes
-it from there; the process then finds nothing to do. So an action is done once at most. If its
-process is killed, `doctor` finds what is overdue.
+The registry records which actions are still pending. A command that changes the node in the
+meantime removes the action, and the process then does nothing, so each action runs at most once. If
+the process is killed, `doctor` reports the action as overdue.
 """
 
 from __future__ import annotations
@@ -28,9 +28,10 @@ DOWN = "down"
 
 
 def defer(held: HeldState, action: str, after_s: float) -> DeferredAction:
-    """Start a detached process that acts after a delay; the caller notes it in the registry.
+    """Start a detached process that runs an action after a delay.
 
-    Raises `NodeStartError` if it cannot be started.
+    The caller must record the returned action in the registry. Raises `NodeStartError` if the
+    process cannot be started.
     """
     due_ms = time.time_ns() // 1_000_000 + round(after_s * 1000)
     nonce = spawn_deferred(held.directory, action, due_ms=due_ms)
@@ -40,30 +41,33 @@ def defer(held: HeldState, action: str, after_s: float) -> DeferredAction:
 def for_a_time(
     held: HeldState, change: Callable[[], tuple[str, ...]], undo: str, for_s: float | None
 ) -> tuple[str, ...]:
-    """Make a change to nodes, and defer the action that undoes it; None: it is not undone.
+    """Apply a change to nodes, and schedule the `undo` action unless `for_s` is None.
 
-    Returns the nodes that it changed. The others keep what was deferred for them.
+    Returns the nodes that were changed. The other nodes keep their scheduled actions.
     """
     before = held.run.nodes
     changed = change()
     if for_s is None:
         return changed
-    for name, known in before.items():
-        if known.deferred is not None and name not in changed:
-            held.remember_of([name], deferred=known.deferred)
+    for name, node_run in before.items():
+        if node_run.deferred is not None and name not in changed:
+            held.remember_of([name], deferred=node_run.deferred)
     if changed:
         held.remember_of(changed, deferred=defer(held, undo, for_s))
     return changed
 
 
 def keep_expiry(held: HeldState, ttl_s: float | None) -> DeferredAction | None:
-    """Have the cluster stop itself after so long; None: when an earlier `up` said, if ever.
+    """Schedule the cluster to stop after `ttl_s`, or keep the existing expiry if that is None.
 
-    After a reboot no process waits for that moment. It gets a new one, unless the moment is past.
+    If the process for an existing expiry is gone, as after a reboot, this starts a new one unless
+    the expiry time has passed.
     """
     expiry = held.run.expiry
     if ttl_s is None:
-        if expiry is None or expiry.id in {one.nonce for one in find_deferred(held.directory.path)}:
+        if expiry is None or expiry.id in {
+            process.nonce for process in find_deferred(held.directory.path)
+        }:
             return expiry
         left_s = expiry.due_ms / 1000 - time.time()
         ttl_s = left_s if left_s > 0 else None
@@ -73,16 +77,16 @@ def keep_expiry(held: HeldState, ttl_s: float | None) -> DeferredAction | None:
 
 
 def act(held: HeldState, action_id: str) -> bool:
-    """Do what was deferred under this id for nodes, if it is still wanted.
+    """Start or resume the nodes for which the action is still scheduled.
 
-    Returns True if the time of the whole cluster is over; then nothing else is done.
+    Returns True, without doing anything, if the action is the expiry of the entire cluster.
     """
     if held.run.expiry is not None and held.run.expiry.id == action_id:
         return True
     due = [
-        (node, known.deferred.action)
-        for node, known in held.run.nodes.items()
-        if known.deferred is not None and known.deferred.id == action_id
+        (node, node_run.deferred.action)
+        for node, node_run in held.run.nodes.items()
+        if node_run.deferred is not None and node_run.deferred.id == action_id
     ]
     to_start = [node for node, action in due if action == START]
     running = held.processes()

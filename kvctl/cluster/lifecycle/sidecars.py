@@ -1,7 +1,7 @@
-"""The processes beside the nodes: the gateway (`kvctl.gateway`), and those of autoscaling.
+"""Sidecar processes: the Redis gateway (`kvctl.gateway`) and the autoscaler.
 
-They stop with the cluster. Killed, they stay dead until `kvctl up`, as a node does, and
-`kvctl status` and `kvctl doctor` say so.
+Sidecars stop with the cluster. Like a node, a killed sidecar stays down until `kvctl up`, and
+`kvctl status` and `kvctl doctor` report it.
 """
 
 from __future__ import annotations
@@ -31,20 +31,20 @@ _LOOK_S: Final = 0.05
 
 
 def missing_beside(state: HeldState) -> list[str]:
-    """Those that should run beside the nodes of a running cluster, and do not."""
-    wanted = {
+    """Return the sidecars that are enabled but not running."""
+    enabled = {
         "gateway": read_settings(state.directory) is not None,
         "autoscale": state.config.autoscale.enabled,
     }
     return [
         name
-        for name, is_wanted in wanted.items()
-        if is_wanted and not find_deferred(state.directory.path, f"--{name}")
+        for name, is_enabled in enabled.items()
+        if is_enabled and not find_deferred(state.directory.path, f"--{name}")
     ]
 
 
 def start_beside(held: HeldState, name: str) -> None:
-    """Start one that is missing. Raises what `set_gateway` raises."""
+    """Start a missing sidecar. Raises the same errors as `set_gateway`."""
     if name == "autoscale":
         start_autoscaling(held.directory)
     else:
@@ -55,7 +55,7 @@ def start_beside(held: HeldState, name: str) -> None:
 
 
 def steer_autoscaling(held: HeldState) -> None:
-    """Start its processes, or end them, as its settings are now."""
+    """Start or stop the autoscaler to match its settings."""
     running = find_deferred(held.directory.path, "--autoscale")
     if not held.config.autoscale.enabled:
         end_processes(running, grace_s=_GRACE_S)
@@ -64,22 +64,22 @@ def steer_autoscaling(held: HeldState) -> None:
 
 
 def autoscale_document(directory: ClusterDirectory, config: ClusterConfig) -> AutoscaleDocument:
-    """The settings of autoscaling, and what it found when it last looked."""
-    found = asdict(read_state(directory))
-    at_ms = found.pop("at_ms")
+    """Return the autoscaler's settings and its latest decision."""
+    latest = asdict(read_state(directory))
+    at_ms = latest.pop("at_ms")
     return AutoscaleDocument(
         **asdict(config.autoscale),
-        **found,
+        **latest,
         running=bool(find_deferred(directory.path, "--autoscale")),
         age_ms=time.time_ns() // 1_000_000 - at_ms if at_ms else None,
     )
 
 
-# ------------------------------------------------------------------ the gateway
+# ------------------------------------------------------------------ gateway
 
 
 def find_gateway(directory: Path) -> list[ProcessIdentity]:
-    """Its process, if it runs."""
+    """Return the gateway's processes, or an empty list if it is not running."""
     return find_deferred(directory, "--gateway")
 
 
@@ -103,19 +103,19 @@ def gateway_document(directory: ClusterDirectory) -> GatewayDocument:
 
 
 def set_gateway(held: HeldState, settings: GatewaySettings | None) -> None:
-    """Start the gateway, anew if it runs with other settings; None ends it.
+    """Start the gateway, or restart it if its settings differ. Stop it if `settings` is None.
 
-    Raises `ConfigError`, `PortTakenError`, `NodeStartError`.
+    Raises `ConfigError`, `PortTakenError` or `NodeStartError`.
     """
     running = find_gateway(held.directory.path)
-    now = read_settings(held.directory)
-    if now is not None and not is_serving(held.directory, now):
-        now = None
-    if settings is not None and settings == now:
+    current = read_settings(held.directory)
+    if current is not None and not is_serving(held.directory, current):
+        current = None
+    if settings is not None and settings == current:
         return
-    if settings is not None:  # raises before anything is changed
+    if settings is not None:  # validate before changing anything
         settings.password()
-        if now is None or now.port != settings.port:
+        if current is None or current.port != settings.port:
             check_port(HOST, settings.port, "Redis gateway")
     end_processes(running, grace_s=_GRACE_S)
     write_settings(held.directory, settings)
@@ -124,14 +124,14 @@ def set_gateway(held: HeldState, settings: GatewaySettings | None) -> None:
 
 
 def _start(held: HeldState, settings: GatewaySettings) -> None:
-    """Start the process, and wait until it takes connections."""
+    """Start the gateway process, and wait until it accepts connections."""
     directory = held.directory
     spawn_deferred(directory, "gateway", "--gateway", "redis")
     for _ in looks(_START_S, every_s=_LOOK_S):
         if is_serving(directory, settings):
             return
         if not find_gateway(directory.path):
-            said = (directory.path / LOG_FILE).read_text(errors="replace").splitlines()
-            reason = said[-1] if said else "the process exited immediately"
+            log_lines = (directory.path / LOG_FILE).read_text(errors="replace").splitlines()
+            reason = log_lines[-1] if log_lines else "the process exited immediately"
             raise NodeStartError(f"the Redis gateway failed to start: {reason}")
     raise WaitTimeoutError(f"the Redis gateway did not accept connections within {_START_S:.0f} s")

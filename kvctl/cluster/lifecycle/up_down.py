@@ -1,6 +1,7 @@
-"""One `up`: make the cluster if there is none, then start or resume what does not run.
+"""The implementation of `kvctl up` and `kvctl down`.
 
-Repeating it is safe. A cluster that could not be made leaves no directory behind.
+`up` creates the cluster if necessary, then starts or resumes its nodes. It is idempotent, and
+leaves no directory behind if the cluster cannot be created.
 """
 
 from __future__ import annotations
@@ -37,48 +38,58 @@ from kvctl_node.errors import ConfigError, StoreError
 def bring_up(
     directory: ClusterDirectory, options: UpOptions, caller: Caller, *, timeout_s: float | None
 ) -> UpReport:
-    """`Cluster.up`; `timeout_s` None: it does not wait."""
-    began_s = time.monotonic()
-    with _opened(directory, options, caller) as (held, is_new, announcements):
-        resumed = nodes.resume_nodes(held, ())
+    """Implement `Cluster.up`. If `timeout_s` is None, do not wait for the nodes to be ready."""
+    started_s = time.monotonic()
+    with _opened(directory, options, caller) as (state, is_new, announcements):
+        resumed = nodes.resume_nodes(state, ())
         try:
-            started, lost_port = start_all(held, timeout_s=timeout_s)
-        finally:  # nodes that were not ready in time run all the same
-            expiry = scheduled_actions.keep_expiry(held, options.ttl_s)
-        troubles = []
-        for name in missing_beside(held):
+            started, port_conflict = start_all(state, timeout_s=timeout_s)
+        finally:  # the nodes keep running even if they were not ready in time
+            expiry = scheduled_actions.keep_expiry(state, options.ttl_s)
+        sidecar_errors = []
+        for name in missing_beside(state):
             try:
-                start_beside(held, name)
+                start_beside(state, name)
             except StoreError as error:
-                troubles.append(f"{WORDS_BESIDE[name]} is not running: {error.message}")
-        if held.config.members_changed:
-            resume_change(held)
-        said = {name: held.snapshots[name] for name in held.config.names if name in held.snapshots}
+                sidecar_errors.append(f"{WORDS_BESIDE[name]} is not running: {error.message}")
+        if state.config.members_changed:
+            resume_change(state)
+        snapshots = {
+            name: state.snapshots[name] for name in state.config.names if name in state.snapshots
+        }
         rebuilding = tuple(
-            f"{name} is rebuilding from its peers: {one.rebuilding}"
-            for name, one in said.items()
-            if one.rebuilding
+            f"{name} is rebuilding from its peers: {snapshot.rebuilding}"
+            for name, snapshot in snapshots.items()
+            if snapshot.rebuilding
         )
-        moved: tuple[str, ...] = ()
-        if lost_port and not is_new:
-            moved = (f"{lost_port}; assigned new ports to all nodes",)
-        others = other_releases(held.processes())
-        outdated = (
-            f"{still_run(others)}; run `kvctl restart --all --rolling` to upgrade to {VERSION}"
+        port_messages: tuple[str, ...] = ()
+        if port_conflict and not is_new:
+            port_messages = (f"{port_conflict}; assigned new ports to all nodes",)
+        outdated = other_releases(state.processes())
+        version_warning = (
+            f"{still_run(outdated)}; run `kvctl restart --all --rolling` to upgrade to {VERSION}"
         )
         faults = Network(directory).remembered()
         return UpReport(
             cluster=directory.name,
             created=is_new,
-            started=tuple(one for one in held.config.names if one in started or one in resumed),
-            announcements=announcements + moved + rebuilding,
-            warnings=(*without_writes(said).values(), *troubles, *([outdated] if others else [])),
+            started=tuple(
+                snapshot
+                for snapshot in state.config.names
+                if snapshot in started or snapshot in resumed
+            ),
+            announcements=announcements + port_messages + rebuilding,
+            warnings=(
+                *without_writes(snapshots).values(),
+                *sidecar_errors,
+                *([version_warning] if outdated else []),
+            ),
             faults=tuple(fault.id for fault in faults),
             in_force=faults,
-            nodes=held.config.names,
-            quorum=held.config.quorum,
-            config=held.config,
-            seconds=round(time.monotonic() - began_s, 3),
+            nodes=state.config.names,
+            quorum=state.config.quorum,
+            config=state.config,
+            seconds=round(time.monotonic() - started_s, 3),
             ends_in_s=None if expiry is None else expiry.due_ms / 1000 - time.time(),
         )
 
@@ -87,13 +98,13 @@ def bring_up(
 def _opened(
     directory: ClusterDirectory, options: UpOptions, caller: Caller
 ) -> Iterator[tuple[HeldState, bool, tuple[str, ...]]]:
-    """Hold the cluster, made now if need be; yields it, whether it is new, and announcements."""
+    """Lock the cluster, creating it if needed. Yield its state, whether it is new, and messages."""
     make_private_directory(directory.home)
     make_private_directory(directory.path.parent)
     directory.refuse_foreign()
     with ExitStack() as stack:
         had_no_directory = _take_place(directory, caller, stack)
-        ended = clear_place(directory)
+        orphan_message = clear_place(directory)
         is_new = not directory.exists()
         if is_new:
             directory.check_format()
@@ -104,19 +115,19 @@ def _opened(
                 if had_no_directory:
                     directory.remove()
                 raise
-            held = HeldState(directory, config, caller)
+            state = HeldState(directory, config, caller)
             run = ClusterRun(cluster_id=config.cluster_id, ephemeral=bool(options.ephemeral))
-            held.remember_cluster(run)
+            state.remember_cluster(run)
         else:
-            held, announcements = open_existing(directory, options, caller)
-        yield held, is_new, ((ended,) if ended else ()) + announcements
+            state, announcements = open_existing(directory, options, caller)
+        yield state, is_new, ((orphan_message,) if orphan_message else ()) + announcements
 
 
 def _take_place(directory: ClusterDirectory, caller: Caller, stack: ExitStack) -> bool:
-    """Make the directory and hold its lock until `stack` ends; whether there was none.
+    """Create and lock the directory until `stack` closes. Return True if it did not exist.
 
-    `down --purge` takes the directory along, and with it the lock that was waited for: then this is
-    a new place.
+    A concurrent `down --purge` can delete the directory, including the lock file that this call is
+    waiting for. The directory is then created again.
     """
     while True:
         had_no_directory = not directory.path.exists()
@@ -129,9 +140,9 @@ def _take_place(directory: ClusterDirectory, caller: Caller, stack: ExitStack) -
 
 
 def _refuse_orphaned_data(directory: ClusterDirectory) -> None:
-    """Raises `HomeError` if there is data without the configuration it was written under.
+    """Raise `HomeError` if the directory contains node data but no `cluster.json`.
 
-    A new configuration would have another ring, and the nodes would not find their keys.
+    A new configuration would have a different ring, and the nodes would not find their keys.
     """
     databases = directory.databases()
     if databases:
@@ -143,47 +154,48 @@ def _refuse_orphaned_data(directory: ClusterDirectory) -> None:
         )
 
 
-# ------------------------------------------------------------------ take down
-# One `down`: end every process of a cluster, those that kvctl had forgotten too.
-#
-# It also works where the configuration is damaged, the disk is full, or the directory is gone:
-# whoever wants to get rid of a cluster must be able to.
+# ------------------------------------------------------------------ shutdown
 
 
 def take_down(
     directory: ClusterDirectory, caller: Caller, *, purge: bool, grace_s: float
 ) -> DownDocument:
-    """`Cluster.down`."""
+    """Implement `Cluster.down`: stop every process of a cluster, including unregistered ones.
+
+    This also works if the configuration is corrupt, the disk is full or the directory is gone,
+    because it must always be possible to get rid of a cluster.
+    """
     directory.refuse_foreign()
     if not directory.path.exists():
-        left, stubborn = end_unclaimed(directory, grace_s=grace_s)
-        if left:
-            return DownDocument(directory.name, left, stubborn, purged=False)
+        leftover, forced = end_unclaimed(directory, grace_s=grace_s)
+        if leftover:
+            return DownDocument(directory.name, leftover, forced, purged=False)
     with caller.lock(directory.lock_path):
         config = _load_if_usable(directory)
         stopped: tuple[str, ...] = ()
         killed: tuple[str, ...] = ()
         if config is not None:
-            held = HeldState(directory, config)
-            purge = purge or held.run.ephemeral
-            if purge:  # nothing is kept: neither what they have in memory, nor what is remembered
-                running = held.processes()
+            state = HeldState(directory, config)
+            purge = purge or state.run.ephemeral
+            if purge:  # the data is about to be deleted, so skip the graceful shutdown
+                running = state.processes()
                 kill_processes(list(running.values()))
                 stopped = tuple(running)
             else:
-                stopped, killed = nodes.stop_nodes(held, (), grace_s=grace_s)
-                held.remember_cluster(msgspec.structs.replace(held.run, expiry=None))
-        left, stubborn = end_unclaimed(directory, grace_s=grace_s)
+                stopped, killed = nodes.stop_nodes(state, (), grace_s=grace_s)
+                state.remember_cluster(msgspec.structs.replace(state.run, expiry=None))
+        leftover, forced = end_unclaimed(directory, grace_s=grace_s)
         if purge:
             directory.remove()
             Registry(directory.home).forget(directory.name)
-    return DownDocument(directory.name, [*stopped, *left], [*killed, *stubborn], purge)
+    return DownDocument(directory.name, [*stopped, *leftover], [*killed, *forced], purge)
 
 
 def _load_if_usable(directory: ClusterDirectory) -> ClusterConfig | None:
-    """The configuration, None if it is damaged or a copy's: processes are ended without it.
+    """Return the configuration, or None if it is corrupt or the directory is a copy.
 
-    A cluster of a newer format is still refused, since its processes may be another matter.
+    Processes can be stopped without it. A cluster with a newer format is still rejected, because
+    its processes may need different handling.
     """
     try:
         return directory.load()

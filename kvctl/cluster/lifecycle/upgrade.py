@@ -1,7 +1,7 @@
-"""Data of an earlier version of kvctl: brought to the present format before its nodes start.
+"""Migration of data from earlier kvctl releases to the current format, before nodes start.
 
-Each way to start a node leads here. The steps themselves, and why they may be interrupted at any
-moment, are those of `kvctl_node.storage.migrations`.
+Every code path that starts a node runs this check. `kvctl_node.storage.migrations` implements the
+steps, and explains why they can be interrupted safely at any point.
 """
 
 from __future__ import annotations
@@ -25,30 +25,29 @@ from kvctl_node.storage.migrations import FORMAT_VERSION, v4
 from kvctl_node.storage.migrations.runner import bring_up_to_date, data_bytes, format_of, is_older
 
 SILENT_S = 2.0
-"""Who waits longer is told how far it is, and again whenever so much time has passed."""
+"""The delay before the first progress message, and the interval between later ones."""
 _UNKNOWN = Path("another place")
 ROOM_BYTES = 256 * 1024
-"""What the files of one node may take beside what grows with the data."""
+"""The disk space that one node's files may need regardless of the amount of data."""
 
 
 def upgrade_data(held: HeldState, names: Sequence[str]) -> None:
-    """Bring the data of these stopped nodes to the present format, if it has an earlier one, and
-    note that this version of kvctl wrote the cluster.
+    """Migrate the data of stopped nodes if necessary, and record the current kvctl version.
 
-    Raises `HomeError` if the disk has too little room, and then nothing has changed;
-    `NodeStartError` if the data of a node is damaged.
+    Raises `HomeError`, before changing anything, if there is not enough disk space. Raises
+    `NodeStartError` if a node's data is corrupt.
     """
     check_room(held.directory, names)
     config = with_place(held.directory, held.config)
     if config != held.config or held.directory.written_by() != VERSION:
         held.save(config)
-        held.directory.load()  # refuses a copy, which `up` makes a cluster of its own first
+        held.directory.load()  # rejects a copy, which `up` must adopt first
     older = _older(held.directory, names)
     if not older:
         return
     sizes = {name: data_bytes(held.directory.node(name)) for name in older}
     progress = _Progress(held.caller.notify, sum(sizes.values()))
-    # The cluster in which an earlier version wrote: only a later one makes copies their own.
+    # The old data belongs to the original cluster ID, because only later releases adopt copies.
     cluster_id = (*held.config.former_clusters, held.config.cluster_id)[0]
     for name in older:
         progress.begin(sizes[name])
@@ -74,17 +73,17 @@ def upgrade_data(held: HeldState, names: Sequence[str]) -> None:
 
 
 def _older(directory: ClusterDirectory, names: Sequence[str]) -> dict[str, int]:
-    """Those of the nodes whose data has an earlier format, and which."""
+    """Return the storage format version of each node whose data needs migration."""
     formats = {name: format_of(directory.node(name)) for name in names}
     return {name: version for name, version in formats.items() if is_older(version)}
 
 
 def check_room(directory: ClusterDirectory, names: Sequence[str]) -> None:
-    """Raises `HomeError` if there is too little room to bring data to the present format.
+    """Raise `HomeError` if there is not enough disk space to migrate the nodes' data.
 
-    One node after the other is written anew beside its old files, which are then deleted. The
-    database is written twice, since its write-ahead log comes first. A new file may be a quarter
-    larger than the old one: small records grow most.
+    Nodes are migrated one at a time, and their old files are deleted only after the new ones are
+    written. The database is written twice, because it goes through its write-ahead log first. A new
+    file can be 25% larger than the old one, with small records growing the most.
     """
     sizes = [data_bytes(directory.node(name)) for name in _older(directory, names)]
     if not sizes:
@@ -104,46 +103,49 @@ def _megabytes(count: int) -> str:
 
 
 class _Progress:
-    """Tells whoever waits for long how far it is."""
+    """A reporter of periodic progress messages during a long migration."""
 
     def __init__(self, notify: Callable[[str], None], total_bytes: int) -> None:
         self._notify = notify
         self._total_bytes = total_bytes
         self._done_bytes = 0
         self._end_bytes = 0
-        """Where the present node ends. Less of it may be read: its files hold more than data."""
+        """The byte offset at which the current node ends.
+
+        Reads may stop short of it, because the node's files contain more than data.
+        """
         self._due_s = time.monotonic() + SILENT_S
 
     def begin(self, node_bytes: int) -> None:
-        """The next node, whose files take so much."""
+        """Move on to the next node, whose files total `node_bytes`."""
         self._done_bytes = self._end_bytes
         self._end_bytes += node_bytes
 
     def advance(self, count: int) -> None:
-        """So much more was read."""
+        """Record that `count` more bytes were read, and report progress if it is due."""
         self._done_bytes = min(self._done_bytes + count, self._end_bytes)
         if time.monotonic() >= self._due_s:
             self._due_s = time.monotonic() + SILENT_S
-            part = 100 * self._done_bytes // self._total_bytes
-            self._notify(f"upgrading data to storage format {FORMAT_VERSION}: {part}%")
+            percent = 100 * self._done_bytes // self._total_bytes
+            self._notify(f"upgrading data to storage format {FORMAT_VERSION}: {percent}%")
 
 
 def with_place(directory: ClusterDirectory, config: ClusterConfig) -> ClusterConfig:
-    """The configuration with the place where the directory was made, which 0.1.0 did not note.
+    """Return the configuration with `made_at` filled in, which kvctl 0.1.0 did not record.
 
-    Its nodes noted when each disk began. That was after the file `format` was made; if all disks
-    and that file are later now, the whole directory was copied. Raises `HomeError`,
-    and `ClusterUnreachableError` if the nodes still run.
+    The nodes of 0.1.0 recorded when each disk was created, which was after the `format` file. If
+    all disks and that file are newer than those records, the directory has been copied. Raises
+    `HomeError`, or `ClusterUnreachableError` if the old nodes are still running.
     """
     homes = [directory.node(name) for name in config.names]
-    first = [home for home in homes if format_of(home) == v4.FROM]
-    if config.made_at or not first:
+    oldest_format = [home for home in homes if format_of(home) == v4.FROM]
+    if config.made_at or not oldest_format:
         return config
     running = [node for node in find_nodes() if node.directory == directory.path]
     refuse_strangers({node.name: node.identity for node in running})
-    marks = [v4.disk_mark(home) for home in first]
-    place = directory.place()
-    if all(noted != found and noted < place.changed_ns for noted, found in marks):
-        place = MadeAt(0, 0, _UNKNOWN)  # the ports may still be those of the first one
-        return msgspec.structs.replace(config, made_at=str(place), ports_chosen=True)
-    return msgspec.structs.replace(config, made_at=str(place))
+    marks = [v4.disk_mark(home) for home in oldest_format]
+    origin = directory.place()
+    if all(recorded != actual and recorded < origin.changed_ns for recorded, actual in marks):
+        origin = MadeAt(0, 0, _UNKNOWN)  # the ports may still be those of the original
+        return msgspec.structs.replace(config, made_at=str(origin), ports_chosen=True)
+    return msgspec.structs.replace(config, made_at=str(origin))

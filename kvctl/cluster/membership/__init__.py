@@ -1,14 +1,15 @@
-"""Members come, go, and get other shares while the cluster runs.
+"""Membership changes on a running cluster: bootstrap, decommission, replace and reweight.
 
-The nodes plan a change and carry it out (`kvctl_node.consensus`); kvctl asks one of
-them. kvctl itself manages the processes, the directories and `cluster.json`, which lists every
-server from before it joins until after it has left.
+The nodes plan and execute a change (`kvctl_node.consensus`), and kvctl sends the request to one of
+them. kvctl itself manages the processes, the directories and `cluster.json`, which lists every node
+from before it joins until after it has left.
 
-* `members`    the front door: plan, begin, follow, cancel
-* `wanted`     what a person asks for, of whatever kind, as one change
-* `giving_up`  what is lost with members whose disks never return
-* `new_disks`  members that were wiped get their votes back first
-* `beginning`  what it takes until the nodes have agreed to begin, new servers included
-* `canceling`  rolling back a change, including one whose vote is undecided
-* `settling`   what is no member any more is stopped, and its directory goes
+* `manager`: the entry point, which plans, begins, follows and cancels changes.
+* `change_request`: builds the requests to bootstrap, decommission, replace or reweight nodes.
+* `data_loss`: estimates what force-removing nodes would lose.
+* `readmit`: restores the votes of wiped nodes before a change.
+* `propose`: starts new nodes, and waits for consensus on beginning the change.
+* `progress`: summarizes the streaming progress that the nodes report.
+* `cancel`: rolls back a change, including one whose vote is undecided.
+* `finalize`: stops decommissioned nodes, and removes their directories.
 """

@@ -40,15 +40,17 @@ def roll_back(
     requested: ChangesAnswer | None = None
     obstacle = ""
     for _ in looks(timeout_s, every_s=POLL_INTERVAL_S):
-        answers = nodes.ask_all(CHANGES, NoArguments())
-        name = max(answers, key=lambda node: (answers[node].epoch, not answers[node].in_doubt))
-        newest = answers[name]
+        responses = nodes.ask_all(CHANGES, NoArguments())
+        name = max(
+            responses, key=lambda node: (responses[node].epoch, not responses[node].in_doubt)
+        )
+        newest = responses[name]
         if requested is not None and newest.epoch <= requested.epoch:
             continue
         if requested is not None and not newest.pending:
             _check_rolled_back(requested, newest)
             return
-        if not newest.pending and (vote := _open_vote(nodes, run, answers)):
+        if not newest.pending and (vote := _open_vote(nodes, run, responses)):
             if vote != obstacle:
                 notify(f"waiting to cancel: {vote}")
             obstacle = vote

@@ -1,4 +1,4 @@
-"""What a person asks for, as one change: who joins, who leaves, and who is to own more or less."""
+"""Requests to bootstrap, decommission, replace or reweight nodes."""
 
 from __future__ import annotations
 
@@ -18,33 +18,36 @@ from kvctl_node.protocol.admin_messages import ChangeRequest, NewMember
 
 @dataclass(frozen=True, slots=True)
 class WantedChange:
-    """What shall be different in the end."""
+    """A requested membership change: the nodes to add, decommission or reweight."""
 
     joining: tuple[NodeSpec, ...] = ()
-    """Without ports: they are chosen when the servers are started."""
+    """The nodes to bootstrap. Their ports are chosen when they are started."""
     leaving: tuple[str, ...] = ()
     gives_up: bool = False
-    """The disks of those who leave never return, so nobody waits for what is on them."""
+    """Whether the leaving nodes are force-removed without streaming their data."""
     by_force: bool = False
-    """Too few members are left to decide that; a person does."""
+    """Whether to skip the vote on the force-removal, because a quorum no longer exists."""
     capacities: Mapping[str, float] = field(default_factory=dict)
 
     @property
     def lost(self) -> tuple[str, ...]:
-        """Those who are given up."""
+        """The nodes to force-remove."""
         return self.leaving if self.gives_up else ()
 
     def was_taken_back(self, config: ClusterConfig, before: Mapping[str, float]) -> bool:
-        """Whether the cluster is as before a change that is over.
+        """Return True if `config` shows that this finished change was rolled back.
 
-        `before`: the capacities then. One that is neither that nor the wanted one was set since.
+        `before` holds the capacities before the change. A capacity that matches neither its old nor
+        its requested value was set by a later change.
         """
-        now = {spec.name: spec.capacity for spec in config.nodes}
-        changed = [name for name, one in self.capacities.items() if before.get(name, one) != one]
+        current = {spec.name: spec.capacity for spec in config.nodes}
+        changed = [
+            name for name, target in self.capacities.items() if before.get(name, target) != target
+        ]
         return (
-            any(one.name not in now for one in self.joining)
-            or any(name in now for name in self.leaving)
-            or any(now.get(name) == before[name] for name in changed)
+            any(target.name not in current for target in self.joining)
+            or any(name in current for name in self.leaving)
+            or any(current.get(name) == before[name] for name in changed)
         )
 
     def request(
@@ -52,33 +55,37 @@ class WantedChange:
         joining: Iterable[NodeSpec] | None = None,
         disks: Mapping[str, str] | None = None,
     ) -> ChangeRequest:
-        """As the nodes are asked. To begin, they have to know `joining` by address and disk."""
+        """Return the protocol request for this change.
+
+        To begin the change, the nodes need the addresses (`joining`) and disk UUIDs (`disks`) of
+        the new nodes.
+        """
         disks = disks or {}
         return ChangeRequest(
             capacities=dict(self.capacities),
             add=tuple(
                 NewMember(
-                    name=one.name,
-                    uuid=disks.get(one.name, ""),
-                    capacity=float(one.capacity),
-                    zone=one.zone,
-                    center=one.dc,
-                    host=one.host,
-                    ports=one.ports,
+                    name=spec.name,
+                    uuid=disks.get(spec.name, ""),
+                    capacity=float(spec.capacity),
+                    zone=spec.zone,
+                    center=spec.dc,
+                    host=spec.host,
+                    ports=spec.ports,
                 )
-                for one in (self.joining if joining is None else joining)
+                for spec in (self.joining if joining is None else joining)
             ),
             remove=self.leaving,
             gives_up=self.gives_up,
         )
 
     def plan_version(self, map_version: str) -> str:
-        """The name of a plan: of the map that it was made from, and of the change that it is for.
+        """Return a plan version that identifies both the topology and this change.
 
-        So a plan that was shown is carried out as it was shown, or not at all.
+        It ensures that a reviewed plan is executed exactly as it was shown, or not at all.
         """
-        wish = msgspec.json.encode(self.request(), order="deterministic")
-        return f"{map_version}-{mmh3.hash(wish, signed=False):08x}"
+        encoded = msgspec.json.encode(self.request(), order="deterministic")
+        return f"{map_version}-{mmh3.hash(encoded, signed=False):08x}"
 
 
 def joining(
@@ -90,9 +97,9 @@ def joining(
     zone: str = "",
     dc: str = "",
 ) -> WantedChange:
-    """The named servers join, and as many more as make up the count, under the next free names.
+    """Return a change that adds the named nodes, and generates names until there are `count`.
 
-    `dc`: their data center, where there are several. Raises `ConfigError`, `ContradictionError`,
+    `dc` is required if the cluster has data centers. Raises `ConfigError`, `ContradictionError` or
     `InvalidRequestError`.
     """
     if config.replicas and not dc:
@@ -109,14 +116,14 @@ def joining(
                 f"node {name!r} already exists",
                 hint="choose another name, or omit the name to use the next unused one",
             )
-    chosen = list(names)
+    new_names = list(names)
     number = 1
-    while len(chosen) < count:
+    while len(new_names) < count:
         name = f"n{number}"
-        if name not in taken and name not in chosen:
-            chosen.append(name)
+        if name not in taken and name not in new_names:
+            new_names.append(name)
         number += 1
-    specs = tuple(NodeSpec(name=name, capacity=capacity, zone=zone, dc=dc) for name in chosen)
+    specs = tuple(NodeSpec(name=name, capacity=capacity, zone=zone, dc=dc) for name in new_names)
     msgspec.structs.replace(config, nodes=config.nodes + specs).validate()
     return WantedChange(joining=specs)
 
@@ -124,7 +131,11 @@ def joining(
 def leaving(
     config: ClusterConfig, names: Sequence[str], *, gives_up: bool = False, by_force: bool = False
 ) -> WantedChange:
-    """These members leave. Raises `ConfigError` for a stranger, `InvalidRequestError`."""
+    """Return a change that decommissions nodes, or force-removes them if `gives_up` is set.
+
+    Raises `ConfigError` for an unknown node, and `InvalidRequestError` for `by_force` without
+    `gives_up`.
+    """
     names = split_list(names)
     for name in names:
         config.node(name)
@@ -138,18 +149,18 @@ def leaving(
 def replacing(
     config: ClusterConfig, name: str, *, gives_up: bool = False, by_force: bool = False
 ) -> WantedChange:
-    """A new server takes a member's place, with its capacity, zone and data center.
+    """Return a change that replaces a node with one of the same capacity, zone and data center.
 
-    Raises `ConfigError`, `InvalidRequestError`.
+    Raises `ConfigError` or `InvalidRequestError`.
     """
-    left = leaving(config, [name], gives_up=gives_up, by_force=by_force)
+    decommission = leaving(config, [name], gives_up=gives_up, by_force=by_force)
     old = config.node(name)
-    new = joining(config, capacity=old.capacity, zone=old.zone, dc=old.dc)
-    return replace(left, joining=new.joining)
+    bootstrap = joining(config, capacity=old.capacity, zone=old.zone, dc=old.dc)
+    return replace(decommission, joining=bootstrap.joining)
 
 
 def reweighing(config: ClusterConfig, capacities: Mapping[str, float]) -> WantedChange:
-    """Members own more, or less. Raises `ConfigError`."""
+    """Return a change that sets the capacities of nodes. Raises `ConfigError`."""
     for name, capacity in capacities.items():
         msgspec.structs.replace(config.node(name), capacity=capacity).validate()
     return WantedChange(capacities=dict(capacities))

@@ -1,10 +1,12 @@
-"""What it costs to give members up: the last copies may be on their disks.
+"""Estimation of the data that force-removing nodes would lose.
 
-That is sure where they are all owners of a partition. It is possible wherever they are as many as
-a write waits for: the other owners may never have got it. Nobody who is left can tell.
+Loss is certain if the removed nodes are the only replicas of a range. It is possible if they are
+enough to form a write quorum, because the other replicas may never have received a write. The
+remaining nodes cannot detect that case.
 
-Until the owners of a partition have changed, reads go to the old ones. So while something moves,
-new owners do not count, though they may hold some of it already: the cost is never told too low.
+Reads go to a range's old replicas until the range has been handed over. During a rebalance, pending
+replicas are therefore not counted even if they already hold some data, so the loss is never
+underestimated.
 """
 
 from __future__ import annotations
@@ -23,21 +25,21 @@ from kvctl_node.ring.partition_map import PartitionMap
 
 
 class Cost(NamedTuple):
-    """What giving up some members means."""
+    """The consequences of force-removing a set of nodes."""
 
     running: tuple[str, ...] = ()
-    """Those of them that answer, and could hand over what they have."""
+    """The nodes that still respond, and could be decommissioned normally."""
     partitions: int = 0
-    """How many partitions keep no copy."""
+    """The number of token ranges that would lose all of their replicas."""
     of: int = 0
-    """How many partitions there are."""
+    """The total number of token ranges."""
     keys: int | None = 0
-    """About how many keys are in them; None if nobody can say."""
+    """The approximate number of keys in the lost ranges, or None if it is unknown."""
     enough_for_writes: int = 0
-    """How many disks were enough for a write, if so many are given up; else 0."""
+    """The size of a write quorum if at least that many nodes are lost, otherwise 0."""
 
     def warnings(self) -> Iterator[str]:
-        """What a person should know before."""
+        """Yield the warnings to show before the nodes are removed."""
         if self.partitions:
             keys = "" if self.keys is None else f" (about {counted(self.keys, 'key')})"
             yield (
@@ -52,7 +54,7 @@ class Cost(NamedTuple):
             )
 
     def needless(self, option: str) -> str:
-        """Who need not be given up, as `option` says, "" if nobody."""
+        """Return a warning that `option` is unnecessary for running nodes, or "" if none run."""
         if not self.running:
             return ""
         verb, whose = ("is", "its") if len(self.running) == 1 else ("are", "their")
@@ -63,18 +65,18 @@ class Cost(NamedTuple):
 
 
 def cost_of(nodes: NodeCommands, names: Collection[str], config: ClusterConfig) -> Cost:
-    """What it costs to give these members up. Raises `ClusterUnreachableError`.
+    """Estimate the effect of force-removing nodes. Raises `ClusterUnreachableError`.
 
-    Without any other member that answers, only who is running is known; then nothing can begin.
+    If no other member responds, only `running` is filled in. The removal cannot begin in that case.
     """
-    answers = nodes.told(CHANGES)
-    running = tuple(name for name in names if name in answers)
-    staying = {name: answer for name, answer in answers.items() if name not in names}
+    responses = nodes.told(CHANGES)
+    running = tuple(name for name in names if name in responses)
+    staying = {name: response for name, response in responses.items() if name not in names}
     if not staying:
         return Cost(running)
     newest = max(staying, key=lambda name: staying[name].epoch)
-    asked = {newest: ClientDescribe(0)}
-    reply = nodes.connections.ask(asked, timeout_s=ANSWER_TIMEOUT_S)[newest]
+    requests = {newest: ClientDescribe(0)}
+    reply = nodes.connections.ask(requests, timeout_s=ANSWER_TIMEOUT_S)[newest]
     if not isinstance(reply, Description):
         raise ClusterUnreachableError(
             f"{newest} did not respond to a request for the ring topology",
@@ -82,31 +84,31 @@ def cost_of(nodes: NodeCommands, names: Collection[str], config: ClusterConfig) 
         )
     ring = PartitionMap.from_document(reply.ring)
     lost = {*names, *staying[newest].lost}
-    without_copy, enough = partitions_without(ring, lost), _fewest_for_a_write(config)
+    lost_ranges, write_quorum = partitions_without(ring, lost), _fewest_for_a_write(config)
     return Cost(
         running,
-        partitions=without_copy,
+        partitions=lost_ranges,
         of=ring.partitions,
-        keys=_keys_in(without_copy, staying),
-        enough_for_writes=enough if len(lost) >= enough else 0,
+        keys=_keys_in(lost_ranges, staying),
+        enough_for_writes=write_quorum if len(lost) >= write_quorum else 0,
     )
 
 
 def _fewest_for_a_write(config: ClusterConfig) -> int:
-    """How many nodes have a write when it is acknowledged, unless it asked for fewer."""
+    """Return the minimum number of replicas that acknowledge a write with the default settings."""
     if Level.parse(config.level) is Level.LOCAL:
         return min(map(majority, config.replicas.values()))
     return config.quorum.w
 
 
 def partitions_without(ring: PartitionMap, lost: Collection[str]) -> int:
-    """How many partitions have no owner but these."""
-    return sum(set(row) <= set(lost) for row in ring.owners)
+    """Return the number of token ranges whose replicas are all in `lost`."""
+    return sum(set(replicas) <= set(lost) for replicas in ring.owners)
 
 
 def _keys_in(partitions: int, answers: Mapping[str, ChangesAnswer]) -> int | None:
-    """About how many keys are in so many partitions, if they are like those of the others."""
-    owned = sum(one.owned for one in answers.values())
+    """Estimate the number of keys in `partitions` ranges from the remaining nodes' average."""
+    owned = sum(response.owned for response in answers.values())
     if not partitions or not owned:
         return None if partitions else 0
-    return round(partitions * sum(one.keys for one in answers.values()) / owned)
+    return round(partitions * sum(response.keys for response in answers.values()) / owned)

@@ -1,14 +1,15 @@
-"""After a change: what is no member any more is stopped, and its directory goes.
+"""Cleanup after a membership change: stop decommissioned nodes and remove their directories.
 
-N follows the number of members in a small cluster, and the configuration follows the nodes.
+The configuration is also updated to match the nodes, because N depends on the number of members in
+a small cluster.
 
-A removed node keeps running until enough others use the map without it. Before that, it may be the
-only node that knows the decision. A joining node is kept while the vote on adding it can still
-succeed: while any node reports a vote, or while a member that may hold the proposal is
+A removed node keeps running until enough other nodes use the topology without it. Until then, it
+may be the only node that knows the decision. A joining node is kept while the vote on adding it can
+still succeed: while any node reports a vote, or while a member that may hold the proposal is
 unresponsive.
 
-A member that left has handed over all its data, so its directory is deleted. A member that was
-declared lost may have the only copy of something, so its directory is set aside.
+A decommissioned node has streamed all of its data, so its directory is deleted. A force-removed
+node may hold the only copy of a record, so its directory is moved aside.
 """
 
 from __future__ import annotations
@@ -35,36 +36,36 @@ from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
 
 
 def settle(held: HeldState) -> None:
-    """Part from the nodes that are no members any more, and may go."""
+    """Sync the configuration with the nodes, and remove non-members that are safe to stop."""
     with NodeCommands(held.directory, held.config) as nodes:
-        answers = nodes.told(CHANGES)
-        snapshots = nodes.connections.ask_status(answers, timeout_s=ANSWER_TIMEOUT_S)
+        responses = nodes.told(CHANGES)
+        snapshots = nodes.connections.ask_status(responses, timeout_s=ANSWER_TIMEOUT_S)
     held.remember_snapshots(snapshots)
     _follow_quorum(held, snapshots)
-    _follow_capacities(held, newest_of(answers))
-    for name in dispensable(held.config.names, answers, held.run):
-        has_handed_over = name in answers and not held.run.node(name).given_up
-        discard_node(held, name, is_empty=has_handed_over)
+    _follow_capacities(held, newest_of(responses))
+    for name in dispensable(held.config.names, responses, held.run):
+        is_decommissioned = name in responses and not held.run.node(name).given_up
+        discard_node(held, name, is_empty=is_decommissioned)
 
 
 def resume_change(held: HeldState) -> None:
-    """Tidy up after a change that nobody follows any more, or see it through.
+    """Finalize an abandoned change, or start a background process that waits to finalize it.
 
-    The cluster may have been stopped amid it, or the command that began it killed.
+    The cluster may have been stopped during the change, or the command that began it killed.
     """
     settle(held)
     with NodeCommands(held.directory, held.config) as nodes:
-        answers = nodes.told(CHANGES)
-    newest = newest_of(answers)
+        responses = nodes.told(CHANGES)
+    newest = newest_of(responses)
     if newest is None:
         return
-    if newest.pending or are_voting(answers) or newest.members.keys() != set(held.config.names):
+    if newest.pending or are_voting(responses) or newest.members.keys() != set(held.config.names):
         see_members_through(held.directory)
 
 
 def _follow_quorum(held: HeldState, snapshots: Snapshots) -> None:
-    """Write down the N, R and W that the nodes go by, where N is another."""
-    newest = max(snapshots.values(), key=lambda one: one.ring_epoch, default=None)
+    """Save the N, R and W that the nodes use, if their N differs from the configuration."""
+    newest = max(snapshots.values(), key=lambda snapshot: snapshot.ring_epoch, default=None)
     config = held.config
     if newest is None or (newest.quorum.n, newest.replicas) == (config.quorum.n, config.replicas):
         return
@@ -73,7 +74,7 @@ def _follow_quorum(held: HeldState, snapshots: Snapshots) -> None:
 
 
 def _follow_capacities(held: HeldState, newest: ChangesAnswer | None) -> None:
-    """Write down the capacities that the nodes go by: a change of them may have been taken back."""
+    """Save the capacities that the nodes use, because a change may have been rolled back."""
     if newest is not None and newest.epoch and not newest.pending:
         config = with_capacities(held.config, newest.capacities)
         if config != held.config:
@@ -107,9 +108,11 @@ def dispensable(
     newest = newest_of(answers)
     if newest is None or not newest.epoch:
         return
-    left = newest.members.keys() - newest.lost
-    know = [name for name in left if name in answers and answers[name].epoch == newest.epoch]
-    is_final = 2 * len(know) > len(left) and not are_voting(answers)
+    remaining = newest.members.keys() - newest.lost
+    up_to_date = [
+        name for name in remaining if name in answers and answers[name].epoch == newest.epoch
+    ]
+    is_final = 2 * len(up_to_date) > len(remaining) and not are_voting(answers)
     undecided = undecided_joiners(names, answers, run) if run else ()
     for name in names:
         may_stop = name in answers and answers[name].may_stop
@@ -118,9 +121,10 @@ def dispensable(
 
 
 def discard_node(held: HeldState, name: str, *, is_empty: bool) -> None:
-    """End a node that is no member, and part from its disk. Its name can be used again.
+    """Stop a non-member and remove its directory, so that its name can be reused.
 
-    `is_empty`: nothing on the disk is missed. The key stays: clients know the name by it.
+    If `is_empty` is true, the directory holds nothing of value and is deleted. Otherwise it is
+    moved aside. The node's encryption key is kept, because clients associate it with the name.
     """
     stop_nodes(held, (name,))
     specs = tuple(spec for spec in held.config.nodes if spec.name != name)
@@ -141,6 +145,6 @@ def discard_node(held: HeldState, name: str, *, is_empty: bool) -> None:
 def _free_place(folder: Path, name: str) -> Path:
     make_private_directory(folder)
     number = 1
-    while (place := folder / f"{name}.{number}").exists():
+    while (path := folder / f"{name}.{number}").exists():
         number += 1
-    return place
+    return path

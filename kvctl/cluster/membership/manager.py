@@ -1,4 +1,4 @@
-"""The members of one cluster: the front door of `kvctl node`."""
+"""The entry point for `kvctl node`: bootstrap, decommission, replace and reweight nodes."""
 
 from __future__ import annotations
 
@@ -37,21 +37,28 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments, PlanAnswer
 
 MOVE_TIMEOUT_S = 600.0
-"""How long a change of members may take."""
+"""The maximum time to wait for a membership change to complete."""
 LOOK_INTERVAL_S = 0.2
 SILENCE_S = 15.0
-"""How long all nodes may be silent amid a change before that is an error: each is given a second to
-answer, and on a busy machine that can be too short for all of them."""
+"""How long all nodes can be unresponsive during a change before that counts as an error.
+
+Each query times out after one second, which every node can miss on a busy host.
+"""
 ELSEWHERE_S = 3.0
-"""How long a change that is through waits for other data centers to hear of it. One that is cut off
-hears of it when it is back."""
+"""How long to wait for other data centers to learn of a completed change.
+
+A partitioned data center learns of the change when it reconnects.
+"""
 
 NOTHING_LEFT = PlanAnswer(version="", epoch=0, moves=0, keys=0, bytes=0, shares={})
-"""The plan where the change that came first has removed all that was to leave."""
+"""The plan to return if an earlier change has already removed all the requested nodes."""
 
 
 class Members:
-    """Who belongs to a cluster. Every method raises `ClusterNotFoundError` if there is none."""
+    """The membership operations of one cluster.
+
+    Methods raise `ClusterNotFoundError` if the cluster does not exist.
+    """
 
     def __init__(self, directory: ClusterDirectory, caller: Caller) -> None:
         self._directory = directory
@@ -59,45 +66,48 @@ class Members:
 
     @property
     def config(self) -> ClusterConfig:
-        """The cluster as it is now."""
+        """The cluster's current configuration."""
         return self._directory.load()
 
     def changes(self) -> ChangesDocument:
-        """What changes now, and who holds it up. Raises `ClusterUnreachableError`."""
+        """Return the current change's progress and blockers. Raises `ClusterUnreachableError`."""
         with self._nodes() as nodes:
             return changes_document(nodes.ask_all(CHANGES, NoArguments()), nodes.names)
 
     def plan(self, wanted: WantedChange) -> PlanAnswer:
-        """What a change would move. Changes nothing. Raises what the nodes refuse with."""
+        """Return what a change would move, without starting it. Raises if the nodes reject it."""
         with self._nodes() as nodes:
             await_new_disks(nodes)
             plan = plan_change(nodes, wanted.request())
         return msgspec.structs.replace(plan, version=wanted.plan_version(plan.version))
 
     def cost(self, wanted: WantedChange) -> Cost:
-        """What it costs if nobody waits for the data of those who leave. Raises as `cost_of`."""
+        """Estimate the data loss from force-removing the leaving nodes.
+
+        Raises `ClusterUnreachableError`.
+        """
         with self._nodes() as nodes:
             return cost_of(nodes, wanted.leaving, self.config)
 
     def begin(
         self, wanted: WantedChange, *, version: str | None = None, timeout_s: float = 30.0
     ) -> PlanAnswer:
-        """Begin a change, after the one that is under way; partitions move from now on.
+        """Wait for any change in progress, then begin this one. Streaming starts immediately.
 
-        `version`: that of a plan that was looked at. Raises as `beginning.begin_change`, and
-        `NameTakenError` if another change took the name of a server that is to join.
+        `version` is the version of a plan that the user reviewed. Raises the same errors as
+        `propose.begin_change`, and `NameTakenError` if another change took a joining node's name.
         """
         admit_new_disks(self._directory, self._caller)
-        if wanted.lost and version is None:  # amid another change, every plan is outdated
+        if wanted.lost and version is None:  # any plan is outdated during another change
             self._give_up_blockers(wanted, timeout_s)
-        is_told = False
+        has_notified = False
         for _ in looks(timeout_s, every_s=LOOK_INTERVAL_S):
-            with self._held() as held:
+            with self._held() as state:
                 if self.changes().phase == "stable":
-                    return self._begin_now(held, wanted, version, timeout_s)
-            if not is_told:
+                    return self._begin_now(state, wanted, version, timeout_s)
+            if not has_notified:
                 self._caller.notify("waiting for another membership change to finish")
-                is_told = True
+                has_notified = True
         raise WaitTimeoutError(
             f"another membership change is still in progress after {timeout_s:g} s; the requested "
             "change was not started",
@@ -109,13 +119,13 @@ class Members:
         self, held: HeldState, wanted: WantedChange, version: str | None, timeout_s: float
     ) -> PlanAnswer:
         settle(held)
-        names = {one.name for one in wanted.joining}
+        names = {spec.name for spec in wanted.joining}
         if taken := sorted(names.intersection(held.config.names)):
             raise NameTakenError(f"node name already in use: {', '.join(taken)}")
-        still_there = tuple(name for name in wanted.leaving if name in held.config.names)
-        if wanted.leaving and not names and not still_there:
+        to_decommission = tuple(name for name in wanted.leaving if name in held.config.names)
+        if wanted.leaving and not names and not to_decommission:
             return NOTHING_LEFT
-        wanted = replace(wanted, leaving=still_there)
+        wanted = replace(wanted, leaving=to_decommission)
         try:
             return begin_change(held, wanted, version, timeout_s=timeout_s)
         except IN_DOUBT:
@@ -123,26 +133,27 @@ class Members:
             raise
 
     def carry_out(self, wanted: WantedChange, *, timeout_s: float) -> None:
-        """A whole change: begin it, and wait until it is through.
+        """Begin a change, and wait until it is complete.
 
-        `timeout_s` bounds its beginning. Warns if those who leave for good could hand over what
-        they have, or may have the last copies of something.
+        `timeout_s` limits only the wait for the change to begin. Issues a warning if force-removed
+        nodes are still running or may hold the last copy of some data.
         """
         if wanted.gives_up:
             cost = self.cost(wanted)
-            for sentence in filter(None, (cost.needless("lost=True"), *cost.warnings())):
-                warnings.warn(sentence, stacklevel=3)
-        begun = self.begin(wanted, timeout_s=timeout_s)
-        for _ in self.follow(wanted, begun, timeout_s=MOVE_TIMEOUT_S):
+            for message in filter(None, (cost.needless("lost=True"), *cost.warnings())):
+                warnings.warn(message, stacklevel=3)
+        plan = self.begin(wanted, timeout_s=timeout_s)
+        for _ in self.follow(wanted, plan, timeout_s=MOVE_TIMEOUT_S):
             pass
 
     def follow(
         self, wanted: WantedChange, begun: PlanAnswer, *, timeout_s: float
     ) -> Iterator[ChangesDocument]:
-        """What is pending, again and again, until nothing is; then who has left is ended.
+        """Yield the change's progress until it completes, then stop the decommissioned nodes.
 
-        Raises `TakenBackError` if the change was cancelled. `WaitTimeoutError` and
-        `ClusterUnreachableError` say that it goes on, as it does when nobody listens any more.
+        Raises `TakenBackError` if the change was rolled back. The change continues in the
+        background after `WaitTimeoutError` or `ClusterUnreachableError`, or if the caller stops
+        iterating.
         """
         try:
             yield from self._until_done(wanted, begun, timeout_s=timeout_s)
@@ -151,31 +162,33 @@ class Members:
             raise
 
     def leave_going(self, wanted: WantedChange) -> None:
-        """Wait for a change no longer: a process that is left behind ends who has left."""
+        """Stop waiting for a change, and leave a background process to finalize it."""
         if (wanted.joining or wanted.leaving) and self._directory.exists():
             see_members_through(self._directory)
 
     def resume(self) -> None:
-        """Tidy up after a change whose command was killed, or leave a process that sees to it."""
-        with self._held() as held:
-            resume_change(held)
+        """Finalize a change whose command was killed, or start a background process to do so."""
+        with self._held() as state:
+            resume_change(state)
 
     def see_through(self, *, timeout_s: float) -> None:
-        """Wait until nothing moves, and end who has left. Raises `WaitTimeoutError`."""
+        """Wait for the rebalance, then stop the decommissioned nodes. Raises `WaitTimeoutError`."""
         run = ClusterRun()
         with self._nodes() as nodes:
             for _ in looks(timeout_s, every_s=LOOK_INTERVAL_S):
-                answers = nodes.told(CHANGES)
-                newest = newest_of(answers)
-                moves = are_voting(answers) or any(one.pending for one in answers.values())
+                responses = nodes.told(CHANGES)
+                newest = newest_of(responses)
+                is_changing = are_voting(responses) or any(
+                    response.pending for response in responses.values()
+                )
                 # Leave the lock free for the command that brings an unresponsive member back.
-                undecided = undecided_joiners(nodes.names, answers, run)
-                if newest is not None and not moves and not undecided:
-                    with self._held() as held:
-                        settle(held)
-                        if newest.members.keys() >= set(held.config.names):
+                undecided = undecided_joiners(nodes.names, responses, run)
+                if newest is not None and not is_changing and not undecided:
+                    with self._held() as state:
+                        settle(state)
+                        if newest.members.keys() >= set(state.config.names):
                             return
-                        run = held.run
+                        run = state.run
         raise _still_moving(timeout_s)
 
     def _until_done(
@@ -184,20 +197,20 @@ class Members:
         stable_s: float | None = None
         before: dict[str, float] = {}
         with self._nodes() as nodes:
-            centers = concerned_centers(nodes, wanted.request())
+            dcs = concerned_centers(nodes, wanted.request())
             for _ in looks(timeout_s, every_s=LOOK_INTERVAL_S):
-                answers = _heard(nodes)
-                if not before and (newest := newest_of(answers)) and newest.pending:
+                responses = _heard(nodes)
+                if not before and (newest := newest_of(responses)) and newest.pending:
                     before = newest.capacities
-                document = changes_document(answers, nodes.names)
+                document = changes_document(responses, nodes.names)
                 yield document
                 if not begun.alters:
                     return
                 if document.epoch > begun.epoch and document.phase == "stable":
                     stable_s = stable_s or time.monotonic()
-                    behind = {nodes.centers[one.node] for one in document.blocked_by}
+                    behind = {nodes.centers[blocker.node] for blocker in document.blocked_by}
                     is_late = time.monotonic() - stable_s > ELSEWHERE_S
-                    if not behind or (is_late and behind.isdisjoint(centers)):
+                    if not behind or (is_late and behind.isdisjoint(dcs)):
                         break
             else:
                 raise _still_moving(timeout_s)
@@ -211,7 +224,7 @@ class Members:
     def cancel(self, *, timeout_s: float = 30.0) -> None:
         """Roll back the change in progress and remove the nodes that were joining.
 
-        Raises the same errors as `canceling.roll_back`.
+        Raises the same errors as `cancel.roll_back`.
         """
         admit_new_disks(self._directory, self._caller)
         run = Registry(self._directory.home).read(self._directory.name).of(self.config.cluster_id)
@@ -226,19 +239,19 @@ class Members:
         return NodeCommands(self._directory, self._directory.load())
 
     def _give_up_blockers(self, wanted: WantedChange, timeout_s: float) -> None:
-        """Give up dead members at once if a change is under way: it may wait for them for ever."""
+        """Mark dead nodes as lost right away, because a change in progress may wait for them."""
         names = wanted.lost
-        with self._held() as held, self._nodes() as nodes:
-            answers = nodes.told(CHANGES)
-            newest = newest_of(answers)
+        with self._held() as state, self._nodes() as nodes:
+            responses = nodes.told(CHANGES)
+            newest = newest_of(responses)
             if newest is None or not newest.pending:
                 return
-            if not set(names) <= newest.members.keys() - answers.keys():
+            if not set(names) <= newest.members.keys() - responses.keys():
                 return
             if wanted.by_force:
-                force_lost(held, nodes, names)
+                force_lost(state, nodes, names)
             else:
-                declare_lost(held, nodes, names, timeout_s=timeout_s)
+                declare_lost(state, nodes, names, timeout_s=timeout_s)
         self._caller.notify(
             f"marked {', '.join(names)} as permanently lost; if this command fails, run it again "
             "to finish the removal"
@@ -246,13 +259,13 @@ class Members:
 
 
 def _heard(nodes: NodeCommands) -> dict[str, ChangesAnswer]:
-    """What the nodes say of the change that is under way.
+    """Return the nodes' reports on the current change, waiting until at least one responds.
 
-    Waits until one of them answers. Raises `ClusterUnreachableError` if none does for long.
+    Raises `ClusterUnreachableError` if none responds within `UNRESPONSIVE_TIMEOUT_S`.
     """
     for _ in looks(SILENCE_S, every_s=LOOK_INTERVAL_S):
-        if answers := nodes.told(CHANGES):
-            return answers
+        if responses := nodes.told(CHANGES):
+            return responses
     raise ClusterUnreachableError(
         f"no node has responded for {SILENCE_S:g} s",
         hint="run `kvctl status` to check the nodes and `kvctl up` to start them; the membership "

@@ -1,13 +1,14 @@
-"""What it takes until the nodes have agreed to begin a change.
+"""Proposing a membership change, up to the point where the nodes agree to begin it.
 
-    plan ──▶ start new servers ──▶ cluster.json ──▶ commit ──▶ a map that says so
+    plan ──▶ start new nodes ──▶ cluster.json ──▶ commit ──▶ new topology
 
-A node makes the plan from the map in force, and names it after that map. So a plan that was shown
-can be carried out as long as no other change has happened. A node refuses an impossible change with
-the plan, before anything is started. If a later step fails, the earlier ones are undone.
+A node computes the plan from the active topology, and versions the plan after that topology. A
+reviewed plan can therefore be executed as long as no other change has happened. An impossible
+change is rejected during planning, before anything is started. If a later step fails, the earlier
+steps are undone.
 
-A new server gets ports, a key and a place in `cluster.json`. Its process is there before the map
-lists it: it says by which disk it is to be known, and serves nothing yet.
+A new node gets ports, an encryption key and an entry in `cluster.json`. Its process starts before
+the topology lists it, so that it can report its disk UUID, but it serves no requests yet.
 """
 
 from __future__ import annotations
@@ -52,30 +53,30 @@ from kvctl_node.protocol.admin_messages import (
 from kvctl_node.runtime.curve_keys import create_keys
 
 IN_DOUBT = (WaitTimeoutError, ClusterUnreachableError, KeyboardInterrupt)
-"""What ends a command while the nodes may yet decide what it has asked for."""
+"""The exceptions that end a command while the nodes may still accept its proposal."""
 _ASK_PAUSE_S = 0.05
 _GRACE_S = 1.0
 _MEET_S = 5.0
 
 
 def plan_change(nodes: NodeCommands, request: ChangeRequest) -> PlanAnswer:
-    """What a change would move; with `request.commit`, the version of a plan, it is begun.
+    """Return the plan for a change, and begin the change if `request.commit` has a plan version.
 
-    Raises what the nodes refuse with, and `ClusterUnreachableError`.
+    Raises the nodes' error if they reject the change, and `ClusterUnreachableError`.
     """
-    added = {one.name for one in request.add}
+    added = {member.name for member in request.add}
     staying = [name for name in nodes.names if name not in added and name not in request.remove]
-    centers = concerned_centers(nodes, request)
-    # If data centers are cut from each other, it is up to the one in which something changes.
-    staying.sort(key=lambda name: nodes.centers[name] not in centers)
+    dcs = concerned_centers(nodes, request)
+    # Ask the affected data centers first, because they decide during a network partition.
+    staying.sort(key=lambda name: nodes.centers[name] not in dcs)
     for _ in looks(_MEET_S, every_s=_ASK_PAUSE_S):
         try:
             return _ask_in_turn(nodes, staying, request)
         except UnavailableError as error:
-            refusal = error
+            rejection = error
             if error.hint != ASK_AGAIN:
                 break
-    raise refusal
+    raise rejection
 
 
 def _ask_in_turn(nodes: NodeCommands, names: Sequence[str], request: ChangeRequest) -> PlanAnswer:
@@ -91,7 +92,7 @@ def _ask_in_turn(nodes: NodeCommands, names: Sequence[str], request: ChangeReque
         )
     for index, name in enumerate(names):
         try:
-            answers = nodes.ask({name: request}, CHANGE)
+            responses = nodes.ask({name: request}, CHANGE)
         except (InvalidRequestError, UnavailableError) as rejection:
             if request.commit is None or not index:
                 raise
@@ -101,8 +102,8 @@ def _ask_in_turn(nodes: NodeCommands, names: Sequence[str], request: ChangeReque
                 hint="run `kvctl status` to check the nodes, then `kvctl node changes` to see "
                 "whether the change has started",
             ) from rejection
-        if name in answers:
-            return answers[name]
+        if name in responses:
+            return responses[name]
     raise ClusterUnreachableError(
         "none of the nodes that would remain in the cluster are responding",
         hint="run `kvctl status` to check the nodes, or `kvctl up` to start them",
@@ -110,30 +111,31 @@ def _ask_in_turn(nodes: NodeCommands, names: Sequence[str], request: ChangeReque
 
 
 def concerned_centers(nodes: NodeCommands, request: ChangeRequest) -> set[str]:
-    """The data centers in which something changes."""
+    """Return the data centers in which the request adds, removes or reweights nodes."""
     named = {nodes.centers.get(name, "") for name in (*request.remove, *request.capacities)}
-    return named.union(one.center for one in request.add)
+    return named.union(member.center for member in request.add)
 
 
 def begin_change(
     held: HeldState, wanted: WantedChange, version: str | None, *, timeout_s: float
 ) -> PlanAnswer:
-    """Begin a change, by the plan of that version or (None) the present one.
+    """Begin a change with the plan of the given version, or the current plan if that is None.
 
-    Raises as `plan_change`, `ContradictionError` if the version is of another map or another change
-    came first, `WaitTimeoutError`, and what starting a node raises.
+    Raises `ContradictionError` if the version does not match or another change started first,
+    `WaitTimeoutError`, and the same errors as `plan_change` and `start_nodes`.
     """
     with NodeCommands(held.directory, held.config) as nodes:
-        plan = plan_change(nodes, wanted.request())  # before anything is given up, or made
+        plan = plan_change(nodes, wanted.request())  # validate before changing anything
         if version is not None and version != wanted.plan_version(plan.version):
-            is_of_map = version.startswith(f"{plan.version}-")
-            what = (
+            is_same_topology = version.startswith(f"{plan.version}-")
+            problem = (
                 "is for a different change"
-                if is_of_map
+                if is_same_topology
                 else "is out of date: the topology has changed since it was created"
             )
             raise ContradictionError(
-                f"plan {version} {what}", hint="rerun with --plan to get a new plan and its version"
+                f"plan {version} {problem}",
+                hint="rerun with --plan to get a new plan and its version",
             )
         if wanted.lost:
             if wanted.by_force:
@@ -141,24 +143,24 @@ def begin_change(
             declare_lost(held, nodes, wanted.lost, timeout_s=timeout_s)
             plan = plan_change(nodes, wanted.request())
         before = held.config
-        names = [one.name for one in wanted.joining]
-        is_asked = False
+        names = [spec.name for spec in wanted.joining]
+        is_proposed = False
         try:
             disks = start_new_servers(held, wanted.joining, timeout_s=timeout_s) if names else {}
-            weighed = with_capacities(held.config, wanted.capacities)
-            held.save(msgspec.structs.replace(weighed, members_changed=True))
+            reweighted = with_capacities(held.config, wanted.capacities)
+            held.save(msgspec.structs.replace(reweighted, members_changed=True))
             listed = [held.config.node(name) for name in names]
             request = wanted.request(listed, disks)
             if names:
                 _introduce(held, nodes, request)
                 held.remember_of(names, proposed_epoch=plan.epoch + 1)
             request = msgspec.structs.replace(request, commit=plan.version)
-            is_asked = True
+            is_proposed = True
             begun = plan_change(nodes, request)
             if begun.alters:
                 _wait_for_decision(nodes, wanted, after=begun.epoch, timeout_s=timeout_s)
         except BaseException as error:
-            if not (is_asked and isinstance(error, IN_DOUBT)):
+            if not (is_proposed and isinstance(error, IN_DOUBT)):
                 for name in set(names).intersection(held.config.names):
                     discard_node(held, name, is_empty=True)
                 held.save(msgspec.structs.replace(before, members_changed=True))
@@ -167,23 +169,25 @@ def begin_change(
 
 
 def _introduce(held: HeldState, nodes: NodeCommands, request: ChangeRequest) -> None:
-    """Let members and new servers link to each other and compare maps, before a write needs them.
+    """Have members connect to the new nodes and exchange topologies before any write needs them.
 
-    Who does not manage it in time will do so later, and so will those in a data center that is cut
-    off: they refuse.
+    This is best effort. Nodes that do not finish in time connect later, as do nodes in a
+    partitioned data center, which reject the request.
     """
-    names = [one.name for one in request.add]
+    names = [item.name for item in request.add]
     staying = [name for name in nodes.names if name not in request.remove]
-    linking = nodes.ask(dict.fromkeys(staying, request), CHANGE, may_refuse=True)
-    with NodeCommands(held.directory, held.config) as everybody:
+    connecting = nodes.ask(dict.fromkeys(staying, request), CHANGE, may_refuse=True)
+    with NodeCommands(held.directory, held.config) as all_nodes:
         for _ in looks(_MEET_S, every_s=_ASK_PAUSE_S):
-            snapshots = nodes.connections.ask_status(linking, timeout_s=_GRACE_S)
-            links = [one.transport.links for one in snapshots.values()]
-            answers = everybody.told(CHANGES, names)
+            snapshots = nodes.connections.ask_status(connecting, timeout_s=_GRACE_S)
+            links = [item.transport.links for item in snapshots.values()]
+            responses = all_nodes.told(CHANGES, names)
             are_linked = all(
-                name in each and each[name].connected for each in links for name in names
+                name in node_links and node_links[name].connected
+                for node_links in links
+                for name in names
             )
-            if are_linked and not any(answer.in_doubt for answer in answers.values()):
+            if are_linked and not any(response.in_doubt for response in responses.values()):
                 return
 
 
@@ -195,18 +199,18 @@ def _end_for_good(held: HeldState, names: Sequence[str]) -> None:
 def declare_lost(
     held: HeldState, nodes: NodeCommands, names: Sequence[str], *, timeout_s: float
 ) -> None:
-    """Have the nodes agree that these disks never return. Their processes are ended for good."""
+    """Stop nodes permanently, and wait for consensus that their disks are lost."""
     _end_for_good(held, names)
-    asked: ChangesAnswer | None = None
+    requested_at: ChangesAnswer | None = None
     for _ in looks(timeout_s, every_s=_ASK_PAUSE_S):
         newest = newest_of(nodes.told(CHANGES))
         if newest is not None and set(names) <= set(newest.lost):
             return
-        if newest is not None and (asked is None or asked.epoch < newest.epoch):
+        if newest is not None and (requested_at is None or requested_at.epoch < newest.epoch):
             staying = [name for name in nodes.names if name not in names]
             for name in staying:
                 if nodes.ask({name: LostRequest(names=tuple(names))}, LOST):
-                    asked = newest
+                    requested_at = newest
                     break
     raise WaitTimeoutError(
         f"the nodes did not reach consensus on marking {', '.join(names)} as lost within "
@@ -217,26 +221,27 @@ def declare_lost(
 
 
 def force_lost(held: HeldState, nodes: NodeCommands, names: Sequence[str]) -> None:
-    """Have all members that are left give up the others, who are ended for good, without a vote.
+    """Stop nodes permanently, and have all remaining members mark them as lost without a vote.
 
-    Raises `ContradictionError` if one of them does not answer: it could go on with the others' map.
+    Raises `ContradictionError` if a remaining member does not respond, because that member could
+    continue with the old topology.
     """
     _end_for_good(held, names)
     staying = [name for name in nodes.names if name not in names]
-    answers = nodes.told(CHANGES, staying)
-    silent = [name for name in staying if name not in answers]
-    if silent or not staying:
+    responses = nodes.told(CHANGES, staying)
+    unresponsive = [name for name in staying if name not in responses]
+    if unresponsive or not staying:
         problem = (
-            f"no response from {', '.join(silent)}, which would remain in the cluster"
-            if silent
+            f"no response from {', '.join(unresponsive)}, which would remain in the cluster"
+            if unresponsive
             else "no nodes would remain in the cluster"
         )
         raise ContradictionError(
             f"cannot force-remove {', '.join(names)}: {problem}",
             hint="start the nodes that should remain, and list every other node for removal",
         )
-    newest = max(answers.values(), key=lambda answer: answer.epoch)
-    disks = new_disks(answers, newest)
+    newest = max(responses.values(), key=lambda response: response.epoch)
+    disks = new_disks(responses, newest)
     request = LostRequest(names=tuple(names), force_from=newest.epoch, new_disks=disks)
     nodes.ask(dict.fromkeys(staying, request), LOST)
 
@@ -244,14 +249,14 @@ def force_lost(held: HeldState, nodes: NodeCommands, names: Sequence[str]) -> No
 def _wait_for_decision(
     nodes: NodeCommands, wanted: WantedChange, *, after: int, timeout_s: float
 ) -> None:
-    """Wait until a newer map has begun with it.
+    """Wait until a topology newer than the epoch `after` has begun the change.
 
-    Raises `ContradictionError` if that map is about something else, `WaitTimeoutError`.
+    Raises `ContradictionError` if that topology is for another change, and `WaitTimeoutError`.
     """
     for _ in looks(timeout_s, every_s=_ASK_PAUSE_S):
         newest = newest_of(nodes.told(CHANGES))
         if newest is not None and newest.epoch > after:
-            has_joiners = newest.members.keys() >= {one.name for one in wanted.joining}
+            has_joiners = newest.members.keys() >= {spec.name for spec in wanted.joining}
             if has_joiners and (newest.pending or newest.epoch > after + 1):
                 return
             raise ContradictionError(
@@ -267,8 +272,8 @@ def _wait_for_decision(
 def start_new_servers(
     held: HeldState, specs: Sequence[NodeSpec], *, timeout_s: float
 ) -> dict[str, str]:
-    """Start them; their disks by name. Raises what starting a node raises."""
-    names = [one.name for one in specs]
+    """Configure and start new nodes, and return their disk UUIDs. Raises as `start_nodes` does."""
+    names = [new_spec.name for new_spec in specs]
     nodes = find_ports(held.directory, held.config.nodes + tuple(specs))
     create_keys(held.directory.keys, names)
     nodes = tuple(sorted(nodes, key=lambda spec: natural_order(spec.name)))
@@ -279,17 +284,17 @@ def start_new_servers(
 
 
 def _wait_for_disks(held: HeldState, names: Sequence[str], *, timeout_s: float) -> dict[str, str]:
-    """Wait until the new processes answer; their disks by name."""
+    """Wait until the new nodes respond, and return their disk UUIDs by node name."""
     processes = held.processes(names)
     with NodeCommands(held.directory, held.config) as nodes:
         for _ in looks(timeout_s, every_s=_ASK_PAUSE_S):
-            answers = nodes.told(CHANGES, names)
-            if len(answers) == len(names):
-                return {name: answer.uuid for name, answer in answers.items()}
+            responses = nodes.told(CHANGES, names)
+            if len(responses) == len(names):
+                return {name: response.uuid for name, response in responses.items()}
             for name in names:
                 if state_of(processes.get(name)) is ProcessState.GONE:
                     raise start_failure(held.directory, name, held.run.node(name).nonce)
-    late = ", ".join(name for name in names if name not in answers)
+    late = ", ".join(name for name in names if name not in responses)
     raise NodeStartError(
         f"{late} did not respond within {timeout_s:g} s of starting",
         hint="on a busy machine, allow more time with `--timeout 60s`",

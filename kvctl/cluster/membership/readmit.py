@@ -1,12 +1,12 @@
-"""Before members change, those that have a new disk get their votes back.
+"""Restoring the votes of members with new disks before a membership change.
 
-A new disk has no vote until a quorum of the voters admits it, which takes a moment. When two
-of three nodes were wiped there is no such quorum, and never will be: data is served, but no map can
-be decided.
+A node with a new disk cannot vote until a quorum of voters admits it, which normally takes a
+moment. If two of three nodes were wiped, that quorum can never form: the cluster still serves data,
+but cannot agree on a topology.
 
-The nodes cannot mend that, since behind a cut link there may be a later map. kvctl reaches every
-node past all faults. If all of them answer, it knows the newest map that is left, and has the disks
-admitted to that one without a vote.
+The nodes cannot fix this themselves, because a newer topology may exist behind a network partition.
+kvctl's connections bypass injected faults, so if every node responds, it knows the newest surviving
+topology, and has the disks admitted to it without a vote.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ Answers = Mapping[str, ChangesAnswer]
 
 
 def admit_new_disks(directory: ClusterDirectory, caller: Caller) -> None:
-    """Wait until every node knows of every new disk; have them admitted if no vote can."""
+    """Wait until all nodes know about every new disk, forcing admission if no vote can succeed."""
     with NodeCommands(directory, directory.load()) as nodes:
         if not _wait_for_vote(nodes):
             with hold(directory, caller):
                 _force(nodes, caller)
-            _wait_for_vote(nodes)  # until the others have heard of it
+            _wait_for_vote(nodes)  # until the other nodes have learned of the admission
 
 
 def await_new_disks(nodes: NodeCommands) -> None:
-    """The same for a plan, which changes nothing. Raises `UnavailableError` if no vote can."""
+    """Wait as `admit_new_disks` does, but raise `UnavailableError` instead of forcing admission."""
     if not _wait_for_vote(nodes):
         raise UnavailableError(
             "cannot plan the change: too many nodes have replaced disks and cannot vote until "
@@ -49,24 +49,25 @@ def await_new_disks(nodes: NodeCommands) -> None:
 
 
 def _wait_for_vote(nodes: NodeCommands) -> bool:
-    """Wait until every node knows of every new disk; False if no vote can admit them.
+    """Wait until all nodes know about every new disk. Return False if no vote can admit them.
 
-    Ends at once if a node is silent. What is still amiss in the end, the nodes refuse.
+    Returns immediately if a node does not respond. If a problem remains, the nodes reject the
+    change later.
     """
     for _ in looks(_ADMISSION_S, every_s=_ASK_PAUSE_S):
-        answers = nodes.told(CHANGES)
-        if nodes.silent(answers) or are_disks_known(answers):
+        responses = nodes.told(CHANGES)
+        if nodes.silent(responses) or are_disks_known(responses):
             break
-        if who_can_force(answers):
+        if who_can_force(responses):
             return False
     return True
 
 
 def _force(nodes: NodeCommands, caller: Caller) -> None:
-    """Have one node admit them, unless another command was quicker; it tells the others."""
+    """Have one node admit the new disks and inform the others, unless that already happened."""
     if forced := forced_admission(nodes):
         name, request = forced
-        if nodes.ask_one(name, LOST, request).epoch != request.force_from:  # not in kvctl 0.2.0
+        if nodes.ask_one(name, LOST, request).epoch != request.force_from:  # 0.2.0 ignores it
             caller.notify(
                 "readmitted the nodes with replaced disks without a vote, because too few voting "
                 "nodes remained"
@@ -74,36 +75,39 @@ def _force(nodes: NodeCommands, caller: Caller) -> None:
 
 
 def forced_admission(nodes: NodeCommands) -> tuple[str, LostRequest] | None:
-    """Whom to ask for what, if all nodes answer and no vote can admit the new disks."""
-    answers = nodes.told(CHANGES)
-    if nodes.silent(answers) or not (name := who_can_force(answers)):
+    """Return a node and the request that forces admission on it, or None if that does not apply.
+
+    It applies only if all nodes respond and no vote can admit the new disks.
+    """
+    responses = nodes.told(CHANGES)
+    if nodes.silent(responses) or not (name := who_can_force(responses)):
         return None
-    disks = new_disks(answers, answers[name])
-    return name, LostRequest(names=(), force_from=answers[name].epoch, new_disks=disks)
+    disks = new_disks(responses, responses[name])
+    return name, LostRequest(names=(), force_from=responses[name].epoch, new_disks=disks)
 
 
 def are_disks_known(answers: Answers) -> bool:
-    """Whether every node that answers knows the disks of all of them."""
-    return not any(new_disks(answers, one) for one in answers.values())
+    """Return True if every responding node knows the current disks of all responding nodes."""
+    return not any(new_disks(answers, response) for response in answers.values())
 
 
 def who_can_force(answers: Answers) -> str:
-    """A node that acts by the newest map, if too few of its voters have their disks; else ""."""
-    name = max(answers, key=lambda one: (answers[one].epoch, not answers[one].in_doubt))
+    """Return a node with the newest topology if too few voters have their disks, otherwise ""."""
+    name = max(answers, key=lambda node: (answers[node].epoch, not answers[node].in_doubt))
     newest = answers[name]
     voters = [
-        one
-        for one in sorted(newest.members)
-        if newest.standing[one] != "joining" and one not in newest.lost
+        node
+        for node in sorted(newest.members)
+        if newest.standing[node] != "joining" and node not in newest.lost
     ]
     can_vote = set(voters) - new_disks(answers, newest).keys()
     return "" if newest.in_doubt or can_decide(voters, can_vote) else name
 
 
 def new_disks(answers: Answers, known: ChangesAnswer) -> dict[str, str]:
-    """The members that answer from another disk than the map of `known` lists, with its uuid."""
+    """Return the disk UUID of each member whose disk differs from the one listed in `known`."""
     return {
-        name: answer.uuid
-        for name, answer in answers.items()
-        if known.members.get(name, answer.uuid) != answer.uuid and not answer.removed
+        name: response.uuid
+        for name, response in answers.items()
+        if known.members.get(name, response.uuid) != response.uuid and not response.removed
     }

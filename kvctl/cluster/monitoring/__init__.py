@@ -1,8 +1,9 @@
-"""Observing a cluster: facts, not beliefs.
+"""Cluster monitoring based on direct observation rather than on gossip.
 
-* `ask_nodes`: one request to each of several nodes, all at once; `node_commands` by name.
-* `status`, `facts`: every node's process and answer, as typed facts; `open_metrics`: as text.
-* `node_files`: what nodes write down: logs and events.
-* `conditions`: waits until something is true.
-* `changes`: how far a change of members is. `shares`: who owns how much of the ring.
+* `status`: the health check, which examines each node's process and response.
+* `models`: the result types of `status`, `up`, `ls` and `doctor`.
+* `admin_connections` and `admin_client`: send requests and admin commands to nodes in parallel.
+* `logs` and `log_tail`: read the nodes' logs and events across rotations.
+* `wait`: waits until a condition holds.
+* `ownership`: reports ring ownership and the replicas of a key.
 """

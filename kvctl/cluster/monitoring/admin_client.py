@@ -1,8 +1,8 @@
-"""Operators' commands to nodes: the same question to several of them, all at once.
+"""A client that sends admin commands to several nodes in parallel.
 
-A node that does not answer is left out of the result; what that means is for the caller to say. A
-node that refuses raises the error of the kind it named, one whose answer cannot be read a
-`ProtocolError`. Arguments and answers are Structs (`kvctl_node.protocol.admin_messages`).
+A node that does not respond is omitted from the result, and the caller decides what that means. A
+rejection is raised as the error type that the node specified, and an undecodable response as
+`ProtocolError`. Arguments and responses are Structs from `kvctl_node.protocol.admin_messages`.
 """
 
 from __future__ import annotations
@@ -21,14 +21,17 @@ from kvctl_node.protocol.admin_messages import AdminCommand, NoArguments
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed
 
 ANSWER_TIMEOUT_S = 1.0
-"""How long a node may take to answer a command; each only starts work or looks something up."""
+"""The timeout for an admin command. It is short because commands only start work or read state."""
 
 Arguments = TypeVar("Arguments")
 Answer = TypeVar("Answer")
 
 
 class NodeCommands:
-    """Connections to all nodes of a cluster; a context manager. Raises `ConfigError`."""
+    """An admin client for all nodes of a cluster, used as a context manager.
+
+    The constructor raises `ConfigError` if the client key is unusable.
+    """
 
     def __init__(
         self,
@@ -51,32 +54,32 @@ class NodeCommands:
     def ask_all(
         self, command: AdminCommand[Arguments, Answer], arguments: Arguments
     ) -> dict[str, Answer]:
-        """Ask every node. Raises `ClusterUnreachableError` if none answers."""
-        answers = self.ask(dict.fromkeys(self.names, arguments), command)
-        if not answers:
+        """Send a command to every node. Raises `ClusterUnreachableError` if none responds."""
+        responses = self.ask(dict.fromkeys(self.names, arguments), command)
+        if not responses:
             raise ClusterUnreachableError(
                 "no nodes are responding",
                 hint="run `kvctl status` to check the nodes, or `kvctl up` to start them",
             )
-        return answers
+        return responses
 
     def ask_one(
         self, node: str, command: AdminCommand[Arguments, Answer], arguments: Arguments
     ) -> Answer:
-        """Ask one node. Raises `ClusterUnreachableError` if it does not answer."""
-        answers = self.ask({node: arguments}, command)
-        if node not in answers:
+        """Send a command to one node. Raises `ClusterUnreachableError` if it does not respond."""
+        responses = self.ask({node: arguments}, command)
+        if node not in responses:
             raise ClusterUnreachableError(
                 f"{node} is not responding", hint="run `kvctl status` to see why"
             )
-        return answers[node]
+        return responses[node]
 
     def told(
         self, command: AdminCommand[NoArguments, Answer], names: Iterable[str] | None = None
     ) -> dict[str, Answer]:
-        """What the nodes (default: all) answer to a command without arguments."""
-        asked = self.names if names is None else names
-        return self.ask(dict.fromkeys(asked, NoArguments()), command)
+        """Send a command without arguments to nodes (default: all), and return the responses."""
+        targets = self.names if names is None else names
+        return self.ask(dict.fromkeys(targets, NoArguments()), command)
 
     def ask(
         self,
@@ -85,20 +88,22 @@ class NodeCommands:
         *,
         may_refuse: bool = False,
     ) -> dict[str, Answer]:
-        """Ask each named node with arguments of its own; the answers that came.
+        """Send a command to each node with its own arguments, and return the responses received.
 
-        A refusal is raised, or, if they `may_refuse`, it is no answer.
+        A rejection is raised, unless `may_refuse` is set, in which case that node is omitted.
         """
         requests = {
-            name: ClientAdmin(0, command.name, msgspec.to_builtins(each, builtin_types=(bytes,)))
-            for name, each in arguments.items()
+            name: ClientAdmin(
+                0, command.name, msgspec.to_builtins(node_arguments, builtin_types=(bytes,))
+            )
+            for name, node_arguments in arguments.items()
         }
         replies = self.connections.ask(requests, timeout_s=self._timeout_s, waits_for_start=False)
-        answers: dict[str, Answer] = {}
+        responses: dict[str, Answer] = {}
         for name, reply in replies.items():
             if isinstance(reply, AdminDone):
                 try:
-                    answers[name] = command.read_answer(reply.result)
+                    responses[name] = command.read_answer(reply.result)
                 except ProtocolError as error:
                     raise ProtocolError(
                         f"cannot decode the response from {name}: {error.message}",
@@ -107,12 +112,12 @@ class NodeCommands:
                     ) from error
             elif isinstance(reply, Failed) and not may_refuse:
                 raise _error(name, reply)
-        return answers
+        return responses
 
     def silent(self, answers: Iterable[str]) -> tuple[str, ...]:
-        """The nodes that are not among those that answered."""
-        answered = set(answers)
-        return tuple(name for name in self.names if name not in answered)
+        """Return the nodes that are missing from the given responses."""
+        responded = set(answers)
+        return tuple(name for name in self.names if name not in responded)
 
 
 def _error(node: str, failed: Failed) -> Exception:

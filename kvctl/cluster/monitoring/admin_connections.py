@@ -1,8 +1,8 @@
-"""Asking nodes directly: one request to each of several nodes, all at once.
+"""Direct connections that send one request to each of several nodes in parallel.
 
-These questions are for a certain node, so there is no routing, no retry and no quorum. They go
-through the loop of a client, with one deadline for all, so nodes that hang cost one timeout
-altogether. A node that does not answer is None in the result.
+Each request is addressed to a specific node, so there is no routing, retry or quorum. The requests
+share a client request loop and one deadline, so any number of hung nodes costs a single timeout.
+The result is None for a node that does not respond.
 """
 
 from __future__ import annotations
@@ -32,35 +32,35 @@ from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.runtime.fd_limits import allow_open_files, client_files
 
 _LOOK_S = 0.05
-"""How soon a node that does not listen yet is asked again."""
+"""The interval between attempts to reach a node that is not listening yet."""
 
 Snapshots = dict[str, NodeSnapshot]
-"""By node; those that did not answer are not in it."""
+"""Status snapshots by node name. Nodes that did not respond are omitted."""
 
 
 def looks(timeout_s: float, *, every_s: float) -> Iterator[None]:
-    """For loops that look until something is so: ends when the time is over, after a last look."""
-    ends_s = time.monotonic() + timeout_s
+    """Yield every `every_s` seconds to drive a polling loop, ending with a yield at the timeout."""
+    deadline_s = time.monotonic() + timeout_s
     while True:
         yield
-        if time.monotonic() >= ends_s:
+        if time.monotonic() >= deadline_s:
             return
         time.sleep(every_s)
 
 
 class Question(Pending):
-    """A question to one node. What it refuses is an answer, too."""
+    """A request to one specific node. A rejection counts as a normal response."""
 
     answer = (AdminDone, Description, Failed, QuorumSet, StatusDone)
 
 
 class AdminConnections:
-    """Connections to the nodes of one cluster; a context manager, used by one thread."""
+    """Connections to the nodes of one cluster. This is a context manager and is not thread-safe."""
 
     def __init__(self, config: ClusterConfig, keys: Path) -> None:
-        """Connects to who is asked; one whose public key is unreadable never answers.
+        """Prepare to connect on demand. A node whose public key is unreadable never responds.
 
-        Raises `ConfigError` if the clients' own key is unusable, `OpenFilesError`.
+        Raises `ConfigError` if the client key is unusable, and `OpenFilesError`.
         """
         allow_open_files(client_files(len(config.nodes)), "this command")
         self._loop = RequestLoop(config, NodeSockets(keys))
@@ -72,7 +72,7 @@ class AdminConnections:
         self.close()
 
     def close(self) -> None:
-        """Close the connections; requests under way are abandoned."""
+        """Close the connections, abandoning any requests in flight."""
         self._loop.close()
 
     def ask(
@@ -82,33 +82,32 @@ class AdminConnections:
         timeout_s: float,
         waits_for_start: bool = True,
     ) -> dict[str, ClientReply | None]:
-        """Send each named node its request and collect the answers until the timeout.
+        """Send each node its request, and collect the replies until the timeout.
 
-        Returns, for every name asked, the reply, or None if none came in time that could be read.
-
-        `waits_for_start`: whether a node that does not listen yet may take until the timeout, too.
+        Returns the reply for each node, or None if no readable reply arrived in time. With
+        `waits_for_start`, a node that is not listening yet is retried until the timeout.
         """
         ends_at = monotonic() + timeout_s
         replies: dict[str, ClientReply | None] = dict.fromkeys(requests)
         for _ in looks(timeout_s if waits_for_start else 0.0, every_s=_LOOK_S):
             self._loop.catch_up(waits=True)
             missing = [name for name, reply in replies.items() if reply is None]
-            asked = {name: self._begin(name, requests[name], ends_at) for name in missing}
-            for name, question in asked.items():
-                question.wait()
-                replies[name] = question.reply
+            in_flight = {name: self._begin(name, requests[name], ends_at) for name in missing}
+            for name, pending in in_flight.items():
+                pending.wait()
+                replies[name] = pending.reply
             if None not in replies.values():
                 break
         return replies
 
     def _begin(self, name: str, request: ClientRequest, ends_at: float) -> Question:
         request = msgspec.structs.replace(request, id=self._loop.next_id())
-        question = Question(self._loop, request, b"", monotonic(), ends_at, ends_at, via=name)
-        self._loop.submit(question)
-        return question
+        pending = Question(self._loop, request, b"", monotonic(), ends_at, ends_at, via=name)
+        self._loop.submit(pending)
+        return pending
 
     def ask_status(self, names: Iterable[str], *, timeout_s: float) -> Snapshots:
-        """The snapshots of those nodes that answered in time."""
+        """Return the status snapshots of the nodes that respond in time."""
         replies = self.ask({name: ClientStatus(0) for name in names}, timeout_s=timeout_s)
         return {
             name: reply.snapshot for name, reply in replies.items() if isinstance(reply, StatusDone)

@@ -1,13 +1,12 @@
-"""Reading a file of lines that is being written and rotated.
+"""Tailing of a line-oriented file that is being written and rotated.
 
-    events.jsonl      being written
-    events.jsonl.1    the one before
+    events.jsonl      the current file
+    events.jsonl.1    the previous file
     events.jsonl.2    the one before that
 
-A file is known by its inode, not by its name: when the one being read got another name, or is gone,
-what came after it is found and read from its beginning. So a reader that follows loses no line over
-a rotation, a restart of the node, or a wiped directory. A line still being written is left until it
-is whole.
+Files are tracked by inode rather than by name. When the open file is renamed or deleted, the reader
+finds the newer files and reads them from the start. It therefore loses no lines across a rotation,
+a node restart or a wipe. A partial line is held back until it is complete.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ ROTATIONS_MAX = 99
 
 
 def lines_in(path: Path) -> Iterator[bytes]:
-    """The lines that are there now, oldest first."""
+    """Yield the lines currently in a file and its rotations, oldest first."""
     lines = RotatedLines(path)
     try:
         yield from lines.new_lines()
@@ -31,7 +30,7 @@ def lines_in(path: Path) -> Iterator[bytes]:
 
 
 class RotatedLines:
-    """All whole lines of a rotated file, oldest first, each once."""
+    """A reader that yields each complete line of a rotated file once, oldest first."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -39,7 +38,7 @@ class RotatedLines:
         self._partial = b""
 
     def new_lines(self) -> Iterator[bytes]:
-        """The lines that appeared since the last call (the first time: all), without newlines."""
+        """Yield the lines added since the last call (all lines at first), without newlines."""
         if self._file is not None:
             if self._was_truncated(self._file):
                 self._file.seek(0)
@@ -47,13 +46,13 @@ class RotatedLines:
             yield from self._drain(self._file)
         for newer in self._open_newer():
             if self._file is not None:
-                yield from self._drain(self._file)  # written between the look and the rotation
+                yield from self._drain(self._file)  # lines written just before the rotation
                 self._file.close()
             self._file, self._partial = newer, b""
             yield from self._drain(newer)
 
     def close(self) -> None:
-        """Release the file; idempotent."""
+        """Close the file. This is idempotent."""
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -68,7 +67,7 @@ class RotatedLines:
             yield line[:-1]
 
     def _open_newer(self) -> list[BinaryIO]:
-        """Files after the one being read, oldest first, opened at once so that none slips away."""
+        """Open all files newer than the current one before any can rotate away, oldest first."""
         current = None if self._file is None else os.fstat(self._file.fileno()).st_ino
         newer: list[BinaryIO] = []
         seen: set[int] = set()
@@ -76,7 +75,7 @@ class RotatedLines:
             try:
                 file = path.open("rb")
             except OSError:
-                continue  # rotated away this very moment; it is met under its next name
+                continue  # the file was just rotated, and is found under its next name
             inode = os.fstat(file.fileno()).st_ino
             if inode == current:
                 file.close()
@@ -89,7 +88,7 @@ class RotatedLines:
         return newer[::-1]
 
     def _names(self) -> Iterator[Path]:
-        """The newest name first, as far as there are files."""
+        """Yield the current path, then the paths of the existing rotations, newest first."""
         yield self._path
         for number in range(1, ROTATIONS_MAX + 1):
             older = self._path.with_name(f"{self._path.name}.{number}")

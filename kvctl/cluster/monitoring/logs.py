@@ -1,7 +1,7 @@
-"""What all nodes have written, merged by time: their logs and their events.
+"""Reading the logs and events of all nodes, merged by time.
 
-Each node writes in its own directory, so this can be read while the node is dead. Whoever follows
-the files loses nothing over restarts and rotations (`kvctl.cluster.monitoring.log_tail`).
+Each node writes to its own directory, so its files can be read while it is down. Following the
+files loses no lines across restarts and rotations (`kvctl.cluster.monitoring.log_tail`).
 """
 
 from __future__ import annotations
@@ -19,25 +19,28 @@ from kvctl_node.protocol.events import NodeEvent, read_event
 
 STAMP_LENGTH = len("2026-01-01T00:00:00.000Z")
 LOOK_EVERY_S = 1.0
-"""How often somebody who follows looks for nodes that have joined or left."""
+"""How often a follower checks for nodes that have joined or left."""
 
 
 def events_told(
     directory: ClusterDirectory, names: Iterable[str], *, about: bytes = b""
 ) -> Iterator[NodeEvent]:
-    """All events that are there now, by time; `about`: only lines with these bytes."""
+    """Return the nodes' events in time order, only from lines that include `containing`."""
 
-    def told(name: str) -> Iterator[NodeEvent]:
+    def node_events(name: str) -> Iterator[NodeEvent]:
         for line in lines_in(directory.node(name) / EVENT_FILE):
             if about in line and (event := read_event(line)) is not None:
                 yield event
 
-    return merge(*map(told, names), key=attrgetter("at_ms"))
+    return merge(*map(node_events, names), key=attrgetter("at_ms"))
 
 
 def stamped(lines: Iterable[bytes], at: str = "") -> Iterator[tuple[str, bytes]]:
-    """Lines of a log with their times, as they are written in it. A line without one belongs to the
-    line before it; `at`: the time of the line before the first."""
+    """Yield each log line with its timestamp text.
+
+    A line without a timestamp inherits that of the previous line. `at` is the timestamp to use
+    before the first one is seen.
+    """
     for line in lines:
         head = line[:STAMP_LENGTH]
         if head[:1].isdigit() and head.endswith(b"Z"):
@@ -46,19 +49,22 @@ def stamped(lines: Iterable[bytes], at: str = "") -> Iterator[tuple[str, bytes]]
 
 
 class NodeFiles:
-    """A file of each node that is meant; of nodes that join later, too."""
+    """Tails of the same log file on each selected node, including nodes that join later."""
 
     def __init__(self, directory: ClusterDirectory, file: str, meant: Sequence[str] = ()) -> None:
-        """`meant`: as for `chosen_nodes`. Raises what that does, and `ClusterNotFoundError`."""
+        """Tail `file` on the nodes that match `selectors`.
+
+        Raises `ClusterNotFoundError`, and the same errors as `select_nodes`.
+        """
         self._directory, self._file, self._meant = directory, file, meant
         self._looks_s = 0.0
         self.by_name: dict[str, RotatedLines] = {}
         self.left: set[str] = set()
-        """Nodes that write no more; what they wrote last may still be unread."""
+        """Nodes that have left the cluster. Their last lines may still be unread."""
         self.look_for_nodes()
 
     def look_for_nodes(self) -> None:
-        """Now and then. Raises as the constructor does."""
+        """Update the set of nodes, at most once per interval. Raises as the constructor does."""
         if time.monotonic() < self._looks_s:
             return
         self._looks_s = time.monotonic() + LOOK_EVERY_S
@@ -69,11 +75,11 @@ class NodeFiles:
         self.left = self.by_name.keys() - set(names)
 
     def forget(self, name: str) -> None:
-        """Of a node that has left, all that there was is read."""
+        """Stop tailing a departed node, once its remaining lines have been read."""
         self.by_name.pop(name).close()
         self.left.remove(name)
 
     def close(self) -> None:
-        """Release the files."""
+        """Close all files."""
         for file in self.by_name.values():
             file.close()

@@ -1,7 +1,7 @@
-"""What a `Cluster` reports: plain, typed facts, ready to be printed or encoded as JSON.
+"""The typed results that a `Cluster` returns, ready to be printed or encoded as JSON.
 
-A fact is what a process, a socket or an answer showed a moment ago. What nodes *believe* of each
-other is another matter (`kvctl gossip`).
+They describe what kvctl observed directly from processes, sockets and responses. The nodes' own
+liveness views of each other are shown by `kvctl gossip` instead.
 """
 
 from __future__ import annotations
@@ -15,39 +15,39 @@ from kvctl_node.protocol.status import NodeSnapshot
 
 UP = "up"
 UNRESPONSIVE = "unresponsive"
-"""The process is there and does not answer."""
+"""The process is running but does not respond."""
 PAUSED = "paused"
 STOPPED = "stopped"
-"""No process, as asked for."""
+"""The node has no process, because it was stopped deliberately."""
 DEAD = "dead"
-"""No process, though it should run."""
+"""The node has no process, although it should be running."""
 JOINING = "joining"
 LEAVING = "leaving"
 NODE_STATES = (UP, UNRESPONSIVE, PAUSED, STOPPED, DEAD, JOINING, LEAVING)
 
 
 class NodeStatus(NodeDocument, frozen=True, kw_only=True):
-    """One node: what commands print of it, and all it said of itself."""
+    """The status of one node: the fields that commands print, and the node's full snapshot."""
 
     snapshot: NodeSnapshot | None = None
-    """None without an answer."""
+    """The status that the node reported, or None if it did not respond."""
 
 
 class ClusterStatus(StatusDocument, kw_only=True):
-    """One cluster: what commands print of it, and more."""
+    """The result of a cluster health check: the fields that commands print, and fault details."""
 
     nodes: tuple[NodeStatus, ...]
     in_force: tuple[LinkFault, ...] = ()
-    """The faults, as the nodes' files have them; their hits may be older."""
+    """The active faults, read from the nodes' files. Their hit counts may be stale."""
 
     def among(self, faults: tuple[LinkFault, ...], missing: tuple[str, ...]) -> ClusterStatus:
-        """The same, with what there is besides the nodes."""
+        """Return a copy that includes the active faults and the missing sidecars."""
         ids = tuple(fault.id for fault in faults)
         return msgspec.structs.replace(self, faults=ids, in_force=faults, missing=missing)
 
     @property
     def healthy(self) -> bool:
-        """Every node serves; what `kvctl status --check` asks."""
+        """Whether every node is up. This is the health check behind `kvctl status --check`."""
         return all(node.state == UP for node in self.nodes)
 
     @property
@@ -56,7 +56,7 @@ class ClusterStatus(StatusDocument, kw_only=True):
         return any(node.pid for node in self.nodes)
 
     def node(self, name: str) -> NodeStatus:
-        """The status of one node; `KeyError` if there is none of that name."""
+        """Return the status of one node. Raises `KeyError` for an unknown name."""
         for node in self.nodes:
             if node.id == name:
                 return node
@@ -84,11 +84,11 @@ class ClusterSummary(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
 
 class UpReport(UpDocument, kw_only=True):
-    """What `up` did, with all that is known of the cluster."""
+    """The result of `up`, with the cluster's full configuration."""
 
     config: ClusterConfig
     ends_in_s: float | None = None
-    """When it stops by itself, as a `--ttl` of now or of earlier says; None: it does not."""
+    """Seconds until a `--ttl` from this or an earlier `up` stops the cluster, or None."""
     in_force: tuple[LinkFault, ...] = ()
     """The active faults, whose IDs are in `faults`."""
 

@@ -1,4 +1,4 @@
-"""Who owns how much of the ring, and who a certain key: what `kvctl ring` and `where` print."""
+"""Ring ownership and key placement, as printed by `kvctl ring` and `kvctl where`."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from kvctl_node.topology.initial import servers_of
 
 
 def ring_document(config: ClusterConfig, ring: PartitionMap) -> RingDocument:
-    """The shares of all members, those of one data center after the other."""
-    centers = config.centers
+    """Return each member's share of the ring, grouped by data center."""
+    dcs = config.centers
     owners = [
-        OwnerDocument(*share, dc=centers.get(share.node, UNSET))
+        OwnerDocument(*share, dc=dcs.get(share.node, UNSET))
         for share in ownership(ring, servers_of(config))
     ]
-    owners.sort(key=lambda owner: centers.get(owner.node, ""))
+    owners.sort(key=lambda owner: dcs.get(owner.node, ""))
     return RingDocument(ring.epoch, ring.hash.hex(), ring.partitions, owners)
 
 
@@ -31,22 +31,23 @@ def place_document(
     centers: Mapping[str, str],
     unreachable: Collection[str] = (),
 ) -> PlaceDocument:
-    """The place of a key. `centers`: node → data center, empty where there is one.
+    """Return a key's token range, primary replicas and fallback nodes.
 
-    With nodes that are `unreachable` it tells who fills their slots.
+    `dcs` maps each node to its data center, and is empty for a single data center. If `unreachable`
+    is given, the result also shows which fallback nodes replace those nodes.
     """
     partition = partition_map.partition_of(key)
     preference = partition_map.preference_list(partition)
-    owners, others = preference
-    place = PlaceDocument(
-        key=key.decode(), partition=partition, primaries=[*owners], fallbacks=[*others]
+    primaries, fallbacks = preference
+    document = PlaceDocument(
+        key=key.decode(), partition=partition, primaries=[*primaries], fallbacks=[*fallbacks]
     )
     if centers:
-        place.dcs = {}
-        for owner in owners:
-            place.dcs.setdefault(centers[owner], []).append(owner)
+        document.dcs = {}
+        for primary in primaries:
+            document.dcs.setdefault(centers[primary], []).append(primary)
     if unreachable:
-        place.without = [*unreachable]
+        document.without = [*unreachable]
         slots = walk(preference, unreachable, centers)
-        place.slots = [SlotDocument(slot.primary, slot.node) for slot in slots]
-    return place
+        document.slots = [SlotDocument(slot.primary, slot.node) for slot in slots]
+    return document

@@ -1,11 +1,15 @@
-"""The status of a cluster: facts from processes and answers, not beliefs.
+"""The cluster health check behind `kvctl status`, based on processes and responses, not gossip.
 
-Three questions, in this order. Is there a process of the node (by identity, else found by its
-command line)? Does it run, or stand still? Does it answer on its socket with the nonce it was
-started with? The registry contributes what was *asked for*, which tells `stopped` from `dead`, and
-the last reported epoch if no node responds.
+The check asks three questions about each node, in order:
 
-Every command may observe at any time: nothing here takes a lock or writes anything.
+1. Does the node have a process, either the recorded one or one found by its command line?
+2. Is that process running or paused?
+3. Does it respond on its socket with the nonce that it was started with?
+
+The registry supplies the desired state, which distinguishes `stopped` from `dead`, and the last
+reported epoch if no node responds.
+
+Any command can run the health check at any time, because it takes no lock and writes nothing.
 """
 
 from __future__ import annotations
@@ -44,7 +48,7 @@ _TROUBLES = {
     "corrupt": "some records are corrupt and cannot be served",
     "rebuilding": "some ranges are being rebuilt from peers and do not count toward read quorums",
 }
-"""What a node that serves may say is wrong with it (`kvctl_node.core.admin.status`)."""
+"""Messages for the degraded states that a serving node can report (`kvctl_node.core.admin`)."""
 _NO_WRITES = "rejecting writes because its disk is full or it cannot flush"
 
 
@@ -55,11 +59,11 @@ def locate(
     *,
     search: Callable[[], list[FoundNode]] = find_nodes,
 ) -> dict[str, ProcessIdentity]:
-    """The processes of those of the named nodes that have one.
+    """Return the process of each named node that has one.
 
-    The registry is asked first and not trusted: what it says is verified, and for nodes it knows no
-    living process of, the machine's processes are searched (by `search`): those of this cluster's
-    id, or of any in this directory if the registry does not know the cluster.
+    Processes recorded in the registry are verified first. For the remaining nodes, `search` scans
+    the host's processes. A match must use this directory and, if the registry knows the cluster,
+    have its cluster ID.
     """
     found: dict[str, ProcessIdentity] = {}
     unverified: set[str] = set()
@@ -71,8 +75,8 @@ def locate(
             unverified.add(name)
     if unverified:
         for node in search():
-            known_id = run.cluster_id in ("", node.cluster_id) or not node.cluster_id
-            if node.name in unverified and node.directory == directory.path and known_id:
+            is_same_cluster = run.cluster_id in ("", node.cluster_id) or not node.cluster_id
+            if node.name in unverified and node.directory == directory.path and is_same_cluster:
                 found[node.name] = node.identity
     return found
 
@@ -80,7 +84,7 @@ def locate(
 def observe(
     directory: ClusterDirectory, config: ClusterConfig, run: ClusterRun, *, timeout_s: float
 ) -> ClusterStatus:
-    """The status of a cluster. A node that does not answer costs `timeout_s` seconds, once."""
+    """Check all nodes in parallel, waiting up to `timeout_s` for their responses."""
     processes = locate(directory, run, config.names)
     states = {name: state_of(processes.get(name)) for name in config.names}
     running = [name for name, state in states.items() if state is ProcessState.RUNNING]
@@ -88,26 +92,28 @@ def observe(
     if running:
         with AdminConnections(config, directory.keys) as connections:
             snapshots = connections.ask_status(running, timeout_s=timeout_s)
-    others = other_releases({name: processes[name] for name in running})
-    founding = founding_map(config)
-    shares = shares_of(founding.old.rows)
+    outdated = other_releases({name: processes[name] for name in running})
+    initial = founding_map(config)
+    shares = shares_of(initial.old.rows)
     epochs = [snapshot.ring_epoch for snapshot in snapshots.values()]
     epochs = epochs or [run.node(name).ring_epoch for name in config.names]
 
-    def status_of(spec: NodeSpec) -> NodeStatus:
+    def node_status(spec: NodeSpec) -> NodeStatus:
         name, state = spec.name, states[spec.name]
         process, snapshot = processes.get(name), snapshots.get(name)
         if process is not None and snapshot is not None and snapshot.nonce != process.nonce:
-            snapshot = None  # somebody answers, and it is not this process
-        word, reason = _state_word(directory, name, run, state, snapshot)
-        if name in others:
-            version = others[name].version
-            still = f"still running kvctl {version}; run `kvctl restart --all` to switch versions"
-            reason = "; ".join(filter(None, (reason, still)))
+            snapshot = None  # a different process responded
+        health, reason = _state_word(directory, name, run, state, snapshot)
+        if name in outdated:
+            version = outdated[name].version
+            version_note = (
+                f"still running kvctl {version}; run `kvctl restart --all` to switch versions"
+            )
+            reason = "; ".join(filter(None, (reason, version_note)))
         return NodeStatus(
             id=name,
             node=name,
-            state=word,
+            state=health,
             pid=process.pid if process is not None and state is not ProcessState.GONE else None,
             endpoint=spec.client_endpoint,
             zone=spec.zone,
@@ -124,15 +130,17 @@ def observe(
     return ClusterStatus(
         cluster=config.name,
         quorum=config.quorum,
-        epoch=max([founding.epoch, *epochs]),
-        nodes=tuple(map(status_of, config.nodes)),
+        epoch=max([initial.epoch, *epochs]),
+        nodes=tuple(map(node_status, config.nodes)),
     )
 
 
 def without_writes(snapshots: Snapshots) -> dict[str, str]:
-    """Each node that refuses writes → a sentence that says so."""
+    """Return a warning for each node that rejects writes, by node name."""
     return {
-        name: f"{name} is {_NO_WRITES}" for name, one in snapshots.items() if not one.accepts_writes
+        name: f"{name} is {_NO_WRITES}"
+        for name, snapshot in snapshots.items()
+        if not snapshot.accepts_writes
     }
 
 
@@ -143,40 +151,46 @@ def _state_word(
     state: ProcessState,
     snapshot: NodeSnapshot | None,
 ) -> tuple[str, str]:
-    """The state of a node and, where it is not as it should be, why."""
+    """Return a node's state, and the reason if the node is unhealthy or degraded."""
     if state is ProcessState.GONE:
         if run.node(name).wanted != RUNNING:
             return STOPPED, ""
         if not directory.node(name).is_dir():
             return DEAD, f"data directory is missing; run `kvctl start {name}` to create a new one"
-        last = last_words(directory, name, run.node(name).nonce)
-        words = f"{last.message.rstrip('.')}; {last.hint}" if last.hint else last.message
-        return DEAD, words or "the process was killed or the machine restarted"
+        exit_record = last_words(directory, name, run.node(name).nonce)
+        reason = (
+            f"{exit_record.message.rstrip('.')}; {exit_record.hint}"
+            if exit_record.hint
+            else exit_record.message
+        )
+        return DEAD, reason or "the process was killed or the machine restarted"
     if state is ProcessState.PAUSED:
         return PAUSED, ""
     if snapshot is None:
         return UNRESPONSIVE, "the process is running but not responding"
     if snapshot.state in (JOINING, LEAVING):
         return snapshot.state, ""
-    troubles = [_TROUBLES.get(snapshot.state, ""), "" if snapshot.accepts_writes else _NO_WRITES]
-    if any(troubles):
-        troubles += _details(snapshot)
-    return UP, "; ".join(filter(None, (*troubles, _clock_trouble(snapshot))))
+    problems = [_TROUBLES.get(snapshot.state, ""), "" if snapshot.accepts_writes else _NO_WRITES]
+    if any(problems):
+        problems += _details(snapshot)
+    return UP, "; ".join(filter(None, (*problems, _clock_trouble(snapshot))))
 
 
 def _details(snapshot: NodeSnapshot) -> tuple[str, ...]:
-    """What stands behind a trouble; "" for what does not apply."""
-    kept = snapshot.quarantine_kept
+    """Return the details of a node's problems, with "" for those that do not apply."""
+    quarantine_reason = snapshot.quarantine_kept
     return (
         snapshot.storage.background_error,
         snapshot.rebuilding,
         snapshot.screening,
-        f"the corrupt SSTables cannot be replaced yet: {kept}" if kept else "",
+        f"the corrupt SSTables cannot be replaced yet: {quarantine_reason}"
+        if quarantine_reason
+        else "",
     )
 
 
 def _clock_trouble(snapshot: NodeSnapshot) -> str:
-    """What is wrong with the node's clock, "" if nothing."""
+    """Describe the node's clock skew, or return "" if there is none."""
     behind_ms = snapshot.clock_correction_ms
     if not behind_ms:
         return ""

@@ -1,13 +1,13 @@
-"""Waiting until something is true of a cluster, and saying what was still missing when it was not.
+"""The conditions of `kvctl wait`. Each one returns the reason it is unmet, or "" if it holds.
 
-    ready           every node serves and sees every other
-    hints=0         no node keeps hints
-    seen n3=down    every other node that answers thinks so of n3
-    noticed         no node counts on another that is silent or behind a cut link
-    converged       no member comes or goes, no hints, all views agree, and each pair of nodes has
-                    equal Merkle roots
+    ready           every node is serving and can reach every other node
+    hints=0         no node has pending hints
+    seen n3=down    every other responding node has that liveness state for n3
+    noticed         no node considers an unresponsive or partitioned peer reachable
+    converged       no membership change is in progress, no hints are pending, all liveness views
+                    agree, and each pair of nodes has equal Merkle roots
 
-Every node has to answer, except for `seen`, which asks the others only, and `noticed`.
+Every node must respond, except for `seen` and `noticed`, which use the nodes that do.
 """
 
 from __future__ import annotations
@@ -46,23 +46,23 @@ _SEEN = re.compile(r"seen\s+(\S+?)\s*=\s*(\S+)\Z")
 
 BeliefRow = dict[str, MemberBelief]
 Condition = Callable[[NodeCommands], str]
-"""What is still missing, in words; "" when it is true."""
+"""A function that returns the reason a condition is unmet, or "" if it holds."""
 
 
 def wait_for(
     directory: ClusterDirectory, config: ClusterConfig, text: str, *, timeout_s: float
 ) -> float:
-    """Ask until the condition holds; the seconds it took.
+    """Poll until the condition in `text` holds, and return the seconds waited.
 
-    Nodes that join meanwhile are asked, too, and those that leave no longer.
-    Raises `InvalidRequestError` if it is no condition, `WaitTimeoutError` with what was missing.
+    The set of nodes follows membership changes during the wait. Raises `InvalidRequestError` for an
+    invalid condition, and `WaitTimeoutError` with the reason that it was unmet.
     """
-    began_s = time.monotonic()
+    started_s = time.monotonic()
     while True:
         condition = parse_condition(text, config.names)
         with NodeCommands(directory, config, timeout_s=min(_ASK_S, timeout_s)) as nodes:
             while missing := condition(nodes):
-                if time.monotonic() - began_s >= timeout_s:
+                if time.monotonic() - started_s >= timeout_s:
                     raise WaitTimeoutError(
                         f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: {missing}",
                         hint=hint_after(text, missing),
@@ -73,11 +73,11 @@ def wait_for(
                     config = newest
                     break
             else:
-                return time.monotonic() - began_s
+                return time.monotonic() - started_s
 
 
 def hint_after(text: str, missing: str) -> str:
-    """What may help; not more time, where a node is past the state that is waited for."""
+    """Return the hint for a timeout. It suggests more time only if waiting longer could help."""
     matched = _SEEN.match(text.strip())
     if matched and matched.group(2) == "suspect" and " as down" in missing:
         name = matched.group(1)
@@ -91,62 +91,62 @@ def hint_after(text: str, missing: str) -> str:
 
 
 def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
-    """The condition that `text` describes. Raises `InvalidRequestError`."""
-    words = text.strip()
-    if words == "ready":
+    """Return the condition that `text` describes. Raises `InvalidRequestError`."""
+    stripped = text.strip()
+    if stripped == "ready":
         return missing_for_ready
-    if words == "converged":
+    if stripped == "converged":
         return missing_for_converged
-    if words == "noticed":
+    if stripped == "noticed":
         return missing_for_noticed
-    if matched := _HINTS.match(words):
+    if matched := _HINTS.match(stripped):
         if matched.group(1) != "0":
             raise InvalidRequestError(
                 f"unsupported hint count {matched.group(1)!r}: only 0 is allowed",
                 hint="use `kvctl wait hints=0`, or run `kvctl hints` to count the pending hints",
             )
         return missing_for_hints
-    if matched := _SEEN.match(words):
-        member, belief = matched.groups()
-        if belief != "left":  # who has left is among the names no more
+    if matched := _SEEN.match(stripped):
+        member, liveness = matched.groups()
+        if liveness != "left":  # a node that has left is not in `names`
             check_names(names, [member])
-        if belief not in BELIEFS:
+        if liveness not in BELIEFS:
             raise InvalidRequestError(
-                f"unknown gossip state {belief!r}", hint=f"use one of: {', '.join(BELIEFS)}"
+                f"unknown gossip state {liveness!r}", hint=f"use one of: {', '.join(BELIEFS)}"
             )
-        return lambda nodes: missing_for_seen(nodes, member, belief)
+        return lambda nodes: missing_for_seen(nodes, member, liveness)
     raise InvalidRequestError(f"unknown condition {text!r}", hint=f"use {_FORMS}")
 
 
 def missing_for_ready(nodes: NodeCommands) -> str:
-    """Every node answers and says that it can reach every other."""
+    """Check that every node responds and can reach every other node."""
     snapshots = nodes.connections.ask_status(nodes.names, timeout_s=_ASK_S)
     if missing := _silent(nodes, snapshots):
         return missing
-    for one in nodes.names:
-        for other in nodes.names:
-            if one != other and not sees(snapshots[one], other):
-                return f"{one} cannot reach {other}"
+    for node in nodes.names:
+        for peer in nodes.names:
+            if node != peer and not sees(snapshots[node], peer):
+                return f"{node} cannot reach {peer}"
     return ""
 
 
 def missing_for_hints(nodes: NodeCommands) -> str:
-    """No node keeps any hint."""
-    answers = nodes.told(HINTS)
-    if missing := _silent(nodes, answers):
+    """Check that no node has pending hints."""
+    responses = nodes.told(HINTS)
+    if missing := _silent(nodes, responses):
         return missing
     return "; ".join(
         f"{holder} has {counted(queue.count, 'hint')} for {queue.target}"
-        for holder, answer in answers.items()
-        for queue in answer.queues
+        for holder, response in responses.items()
+        for queue in response.queues
         if queue.count
     )
 
 
 def missing_for_seen(nodes: NodeCommands, member: str, belief: str) -> str:
-    """Every other node that answers has this belief of the member.
+    """Check that every other responding node has the given liveness state for `member`.
 
-    Raises `InvalidRequestError` for a name that neither the cluster nor any of them knows.
+    Raises `InvalidRequestError` if neither the configuration nor any of those nodes knows the name.
     """
     rows = nodes.told(GOSSIP, [name for name in nodes.names if name != member])
     if not rows:
@@ -161,28 +161,28 @@ def missing_for_seen(nodes: NodeCommands, member: str, belief: str) -> str:
 
 
 def missing_for_noticed(nodes: NodeCommands) -> str:
-    """Whoever answers knows which others it cannot reach, so no request waits for them."""
+    """Check that responding nodes have detected all unreachable peers, so no request waits."""
     faults = nodes.told(FAULTS)
     snapshots = nodes.connections.ask_status(tuple(faults), timeout_s=_ASK_S)
     if not snapshots:
         return "no nodes are responding"
     cut = {
         link
-        for answer in faults.values()
-        for one in answer.faults
-        if one.cuts
-        for link in one.links
+        for response in faults.values()
+        for fault in response.faults
+        if fault.cuts
+        for link in fault.links
     }
     for name, snapshot in snapshots.items():
         for other in nodes.names:
-            is_away = other not in snapshots or (name, other) in cut or (other, name) in cut
-            if is_away and other != name and sees(snapshot, other):
+            is_unreachable = other not in snapshots or (name, other) in cut or (other, name) in cut
+            if is_unreachable and other != name and sees(snapshot, other):
                 return f"{name} has not detected that {other} is unreachable"
     return ""
 
 
 def missing_for_converged(nodes: NodeCommands) -> str:
-    """Nothing moves, no hints, the views agree, the roots are equal: the cheapest first."""
+    """Check membership, hints, liveness views and Merkle roots, from cheapest to most costly."""
     return (
         missing_for_rest(nodes.told(CHANGES), nodes)
         or missing_for_hints(nodes)
@@ -192,43 +192,45 @@ def missing_for_converged(nodes: NodeCommands) -> str:
 
 
 def missing_for_rest(answers: Mapping[str, ChangesAnswer], nodes: NodeCommands) -> str:
-    """Nobody comes or goes, and no copy lies where it does not belong."""
+    """Check that no membership change is in progress and no node holds data it does not own."""
     if missing := _silent(nodes, answers):
         return missing
-    if any(answer.pending for answer in answers.values()):
+    if any(response.pending for response in answers.values()):
         return "a membership change is in progress"
-    if gone := [name for name, answer in answers.items() if answer.removed]:
+    if gone := [name for name, response in answers.items() if response.removed]:
         return f"{', '.join(gone)} {_LEFT}"
-    unclean = [name for name, answer in answers.items() if not answer.clean]
+    unclean = [name for name, response in answers.items() if not response.clean]
     return f"{', '.join(unclean)} may still hold data for other nodes" if unclean else ""
 
 
 def missing_for_agreement(rows: Mapping[str, BeliefRow], nodes: NodeCommands) -> str:
-    """Every node answers, and all believe the same of each."""
+    """Check that all nodes respond and agree on the liveness of every member."""
     if missing := _silent(nodes, rows):
         return missing
     for member in nodes.names:
         views = {name: _state_in(rows[name], member) for name in nodes.names}
-        for one, other in combinations(nodes.names, 2):
-            if views[one] != views[other]:
-                return f"{one} sees {member} as {views[one]} but {other} sees it as {views[other]}"
+        for node, other in combinations(nodes.names, 2):
+            if views[node] != views[other]:
+                return (
+                    f"{node} sees {member} as {views[node]} but {other} sees it as {views[other]}"
+                )
     return ""
 
 
 def missing_for_equal_roots(answers: Mapping[str, RootsAnswer], nodes: NodeCommands) -> str:
-    """Each pair names the same root, and nobody is rebuilding."""
+    """Check that no node is rebuilding, and that each pair of nodes has equal Merkle roots."""
     if missing := _silent(nodes, answers):
         return missing
-    for name, answer in answers.items():
-        if answer.rebuilding:
-            return f"{name} is rebuilding: {answer.rebuilding}"
-    for one, other in combinations(nodes.names, 2):
-        roots = (answers[one].roots.get(other), answers[other].roots.get(one))
-        for name, root in zip((one, other), roots, strict=True):
+    for name, response in answers.items():
+        if response.rebuilding:
+            return f"{name} is rebuilding: {response.rebuilding}"
+    for node, peer in combinations(nodes.names, 2):
+        roots = (answers[node].roots.get(peer), answers[peer].roots.get(node))
+        for name, root in zip((node, peer), roots, strict=True):
             if root is None:
                 return f"{name} is still building its Merkle tree"
         if roots[0] != roots[1]:
-            return f"{one} and {other} are out of sync"
+            return f"{node} and {peer} are out of sync"
     return ""
 
 
@@ -237,7 +239,7 @@ def _state_in(row: BeliefRow, member: str) -> str:
 
 
 def _silent(nodes: NodeCommands, answers: Iterable[str]) -> str:
-    silent = nodes.silent(answers)
-    if not silent:
+    unresponsive = nodes.silent(answers)
+    if not unresponsive:
         return ""
-    return f"{', '.join(silent)} {'is' if len(silent) == 1 else 'are'} not responding"
+    return f"{', '.join(unresponsive)} {'is' if len(unresponsive) == 1 else 'are'} not responding"

@@ -1,10 +1,11 @@
 """Node processes and their ports.
 
-* `node_processes`: found, identified, signalled and waited for.
-* `spawn`: starts one, and reads why one ended. `ports` chooses free ports.
-* `readiness`: waits until a node serves.
-* `other_versions`: nodes that still run after an upgrade.
-* `strays`: processes whose directory is gone.
-* `foreground`: a cluster that ends with a command.
-* `temporary_home`: a cluster that ends with the process that made it.
+* `discovery`: finds, identifies, signals and waits for processes.
+* `spawn`: starts processes, and reads why a node exited.
+* `ports`: chooses and checks ports.
+* `readiness`: waits until started nodes are serving.
+* `version_skew`: detects nodes that still run another kvctl release.
+* `orphans`: handles processes whose cluster directory was deleted or moved.
+* `foreground`: runs a cluster for the duration of a command.
+* `temporary_home`: removes a home directory when the process that created it exits.
 """

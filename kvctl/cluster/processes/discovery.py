@@ -1,10 +1,10 @@
-"""Node processes as the operating system shows them: found, identified, signalled, waited for.
+"""Finding, identifying, signaling and waiting for node processes.
 
-A process is identified by its pid, its start time, and the nonce on its command line. Pids are
+A process is identified by its pid, its start time and the nonce on its command line. Pids are
 reused, so all three are compared before a signal is sent. A zombie counts as dead.
 
-The start time is the one the kernel counts from boot where `/proc` has it, because a wall-clock
-start time shifts when the clock is set.
+Where `/proc` is available, the start time is measured from boot, because a wall-clock start time
+shifts when the clock is set.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ from kvctl.errors import KvctlError
 NODE_MODULE = "kvctl_node"
 DEFERRED_MODULE = "kvctl.deferred"
 GRACE_S = 10.0
-"""How long a node may take to finish its turn and commit after SIGTERM."""
+"""The time that a node has to finish its turn and commit after SIGTERM."""
 _START_TOLERANCE_S = 0.5
 _START_IS_EXACT = Path("/proc/self/stat").exists()
-"""Elsewhere, as on macOS, a process seems to have another start once the clock was set."""
+"""Whether start times are unaffected by clock changes, which requires `/proc` (not on macOS)."""
 _POLL_S = 0.01
 _ENDED = (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD)
 
 _children: set[int] = set()
-"""Nodes this very process spawned and has to reap; other kvctl processes' nodes belong to init."""
+"""The pids of children that this process must reap. init reaps those of exited kvctl commands."""
 
 
 class ProcessIdentity(NamedTuple):
-    """Which process is meant, beyond doubt."""
+    """The values that identify a process even if its pid is reused."""
 
     pid: int
     started_s: float
@@ -45,7 +45,7 @@ class ProcessIdentity(NamedTuple):
 
 
 class ProcessState(Enum):
-    """What a process is doing."""
+    """The state of a process, as the operating system reports it."""
 
     RUNNING = "running"
     PAUSED = "paused"
@@ -56,39 +56,39 @@ class FoundNode(NamedTuple):
     """A node process found by its command line."""
 
     directory: Path
-    """The cluster's directory as it was called when the process was started."""
+    """The path of the cluster directory when the process was started."""
     name: str
     identity: ProcessIdentity
     cluster_id: str = ""
-    """The cluster it was started for; "" if its command line does not say."""
+    """The ID of the node's cluster, or "" if the command line does not include it."""
     working_directory: Path | None = None
-    """The cluster's directory as it is called now; a removed one keeps its name."""
+    """The current path of the cluster directory. A deleted directory keeps its last path."""
 
 
 def adopt(child: subprocess.Popen[bytes]) -> None:
-    """Remember a spawned child, so that it is reaped when it ends."""
+    """Register a spawned child, so that it is reaped when it exits."""
     _children.add(child.pid)
 
 
 def reap() -> None:
-    """Collect the children that ended, so that they do not stay behind as zombies."""
+    """Reap the children that have exited, so that they do not remain as zombies."""
     for pid in tuple(_children):
         try:
             ended, _ = os.waitpid(pid, os.WNOHANG)
-        except ChildProcessError:  # somebody else has waited for it, or this is a fork
+        except ChildProcessError:  # already reaped elsewhere, or this process is a fork
             ended = pid
         if ended:
             _children.discard(pid)
 
 
 def start_time_s(pid: int) -> float:
-    """When the process started, in seconds on a clock of the system's; 0.0 if there is none."""
+    """Return a process's start time on a system-specific clock, or 0.0 if it does not exist."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_bytes()
     except OSError:
-        pass  # no such process, or no /proc: ask psutil, which knows every platform
+        pass  # no such process or no /proc, so fall back to psutil
     else:
-        # Fields after the parenthesised command name; the 22nd of all is the start in clock ticks.
+        # Split after the parenthesized command name. Field 22 is the start time in clock ticks.
         ticks = int(stat.rpartition(b")")[2].split()[19])
         return ticks / os.sysconf("SC_CLK_TCK")
     try:
@@ -98,10 +98,10 @@ def start_time_s(pid: int) -> float:
 
 
 def arguments_of(process: psutil.Process) -> list[str]:
-    """The command line; [] if the system does not tell it. Raises `psutil.NoSuchProcess`.
+    """Return a process's command line, or [] if it is unavailable. Raises `psutil.NoSuchProcess`.
 
-    macOS refuses it now and then, even for one's own processes. Depending on its version, psutil
-    makes an `AccessDenied`, an `OSError` or a `SystemError` of that.
+    macOS occasionally denies access, even to the user's own processes. Depending on its version,
+    psutil reports that as `AccessDenied`, `OSError` or `SystemError`.
     """
     try:
         return process.cmdline()
@@ -110,12 +110,12 @@ def arguments_of(process: psutil.Process) -> list[str]:
 
 
 def state_of(identity: ProcessIdentity | None) -> ProcessState:
-    """What the process of this identity does; GONE if another process has its pid now."""
+    """Return the state of a process, which is GONE if its pid has been reused."""
     if identity is None or identity.pid <= 0:
         return ProcessState.GONE
     reap()
-    started_then = abs(start_time_s(identity.pid) - identity.started_s) <= _START_TOLERANCE_S
-    if _START_IS_EXACT and not started_then:
+    start_matches = abs(start_time_s(identity.pid) - identity.started_s) <= _START_TOLERANCE_S
+    if _START_IS_EXACT and not start_matches:
         return ProcessState.GONE
     try:
         process = psutil.Process(identity.pid)
@@ -123,13 +123,13 @@ def state_of(identity: ProcessIdentity | None) -> ProcessState:
             status = process.status()
             arguments = [] if status in _ENDED else arguments_of(process)
     except psutil.ZombieProcess:
-        status, arguments = psutil.STATUS_ZOMBIE, []  # it ended between the two looks
+        status, arguments = psutil.STATUS_ZOMBIE, []  # it exited between the two calls
     except psutil.Error:
         return ProcessState.GONE
     if status in _ENDED:
         return ProcessState.RUNNING if _is_still_ending(process) else ProcessState.GONE
-    # A process that is just being executed has no arguments for a moment, and is ours.
-    if identity.nonce not in arguments and (arguments or not started_then):
+    # A process briefly has no arguments during exec, so the start time alone identifies it.
+    if identity.nonce not in arguments and (arguments or not start_matches):
         return ProcessState.GONE
     if status in (psutil.STATUS_STOPPED, psutil.STATUS_TRACING_STOP):
         return ProcessState.PAUSED
@@ -137,14 +137,16 @@ def state_of(identity: ProcessIdentity | None) -> ProcessState:
 
 
 def running_among(processes: Mapping[str, ProcessIdentity]) -> list[str]:
-    """The nodes whose processes run: neither gone nor paused."""
-    return [name for name, one in processes.items() if state_of(one) is ProcessState.RUNNING]
+    """Return the nodes whose processes are neither gone nor paused."""
+    return [
+        name for name, process in processes.items() if state_of(process) is ProcessState.RUNNING
+    ]
 
 
 def _is_still_ending(process: psutil.Process) -> bool:
-    """Whether a zombie has threads left, which keep its sockets and locks for another moment."""
+    """Return True if a zombie still has threads, which briefly keep its sockets and locks open."""
     if process.pid in _children:
-        return True  # ours, and `reap` has just found that it has not ended completely
+        return True  # `reap` just found that this child has not fully exited
     try:
         return process.num_threads() > 1
     except psutil.Error:
@@ -152,7 +154,7 @@ def _is_still_ending(process: psutil.Process) -> bool:
 
 
 def send_signal(identity: ProcessIdentity, number: signal.Signals) -> bool:
-    """Signal the process; False if it is gone. Raises `KvctlError` if that is not allowed."""
+    """Signal a process, or return False if it is gone. Raises `KvctlError` if not permitted."""
     if state_of(identity) is ProcessState.GONE:
         return False
     try:
@@ -169,10 +171,10 @@ def send_signal(identity: ProcessIdentity, number: signal.Signals) -> bool:
 def wait_state(
     identities: Iterable[ProcessIdentity], wanted: ProcessState, *, timeout_s: float
 ) -> list[ProcessIdentity]:
-    """Wait until all are in the state; returns those that are not after `timeout_s` seconds."""
+    """Wait until the processes reach a state, and return those that have not by the timeout."""
     late = list(identities)
     for _ in looks(timeout_s, every_s=_POLL_S):
-        late = [one for one in late if state_of(one) is not wanted]
+        late = [identity for identity in late if state_of(identity) is not wanted]
         if not late:
             break
     return late
@@ -181,32 +183,33 @@ def wait_state(
 def end_processes(
     identities: Sequence[ProcessIdentity], *, grace_s: float = GRACE_S
 ) -> list[ProcessIdentity]:
-    """SIGTERM to all at once, SIGKILL to those that outlive the grace; all are gone on return.
+    """Send SIGTERM to all processes, then SIGKILL after the grace period, and wait for their exit.
 
-    Paused processes are resumed, since a stopped process handles no SIGTERM. Returns those that had
-    to be killed. Raises `KvctlError` if even that did not end one (a process stuck in the kernel).
+    Paused processes are resumed, because a stopped process cannot handle SIGTERM. Returns the
+    processes that needed SIGKILL. Raises `KvctlError` if one survives it because it is stuck in the
+    kernel.
     """
     for identity in identities:
         send_signal(identity, signal.SIGTERM)
         send_signal(identity, signal.SIGCONT)
-    stubborn = wait_state(identities, ProcessState.GONE, timeout_s=grace_s)
-    kill_processes(stubborn)
-    return stubborn
+    survivors = wait_state(identities, ProcessState.GONE, timeout_s=grace_s)
+    kill_processes(survivors)
+    return survivors
 
 
 def kill_processes(identities: Sequence[ProcessIdentity]) -> None:
-    """SIGKILL to all at once; all are gone on return. Raises `KvctlError` if one is not."""
+    """Send SIGKILL to the processes and wait for them. Raises `KvctlError` if one survives."""
     for identity in identities:
         send_signal(identity, signal.SIGKILL)
-    immortal = wait_state(identities, ProcessState.GONE, timeout_s=10.0)
-    if immortal:
-        pids = ", ".join(str(identity.pid) for identity in immortal)
-        noun = "process" if len(immortal) == 1 else "processes"
+    survivors = wait_state(identities, ProcessState.GONE, timeout_s=10.0)
+    if survivors:
+        pids = ", ".join(str(identity.pid) for identity in survivors)
+        noun = "process" if len(survivors) == 1 else "processes"
         raise KvctlError(f"{noun} {pids} did not exit after SIGKILL")
 
 
 def find_nodes() -> list[FoundNode]:
-    """All node processes of this machine that this user may look at, of whatever cluster."""
+    """Return all node processes on this host that the user can inspect, from any cluster."""
     found = []
     for pid, arguments in _command_lines():
         options = module_options(arguments, NODE_MODULE)
@@ -228,11 +231,11 @@ def _working_directory(pid: int) -> Path | None:
     try:
         return Path(psutil.Process(pid).cwd())
     except psutil.Error:
-        return None  # ended meanwhile, or another user's
+        return None  # the process has exited, or belongs to another user
 
 
 def words_for(process: psutil.Process) -> str:
-    """Which process it is, for a sentence: a node by its name and directory, else the program."""
+    """Describe a process for a message: a node by name and directory, or else by program name."""
     options = module_options(arguments_of(process), NODE_MODULE)
     if {"--directory", "--name"} <= options.keys():
         return f"node {options['--name']} of {options['--directory']} (process {process.pid})"
@@ -240,34 +243,37 @@ def words_for(process: psutil.Process) -> str:
 
 
 def find_deferred(directory: Path, flag: str = "--nonce") -> list[ProcessIdentity]:
-    """The processes that were left behind to do something to this cluster, or those with a flag:
-    `--autoscale` watches the load, `--gateway` serves other clients."""
-    return [one for one, arguments in deferred_arguments(directory).items() if flag in arguments]
+    """Return a cluster's background processes, or only those with a flag such as `--gateway`."""
+    return [
+        identity
+        for identity, arguments in deferred_arguments(directory).items()
+        if flag in arguments
+    ]
 
 
 def deferred_arguments(directory: Path) -> dict[ProcessIdentity, list[str]]:
-    """The same processes, each with what it was told."""
+    """Return the command-line arguments of each of a cluster's background processes."""
     found = {}
     for pid, arguments in _command_lines():
         options = module_options(arguments, DEFERRED_MODULE)
-        place = options.get("--directory")
-        if place and "--nonce" in options and Path(place).resolve() == directory.resolve():
+        path = options.get("--directory")
+        if path and "--nonce" in options and Path(path).resolve() == directory.resolve():
             identity = ProcessIdentity(pid, start_time_s(pid), options["--nonce"])
             found[identity] = arguments[arguments.index(DEFERRED_MODULE) + 1 :]
     return found
 
 
 def _command_lines() -> Iterable[tuple[int, list[str]]]:
-    """(pid, argument vector) of every process; zombies have none."""
+    """Yield the pid and arguments of every process. Zombies have no arguments."""
     for process in psutil.process_iter():
         try:
             yield process.pid, arguments_of(process)
         except psutil.Error:
-            continue  # ended meanwhile, or another user's
+            continue  # the process has exited, or belongs to another user
 
 
 def module_options(arguments: Sequence[str], module: str) -> dict[str, str]:
-    """The `--option value` pairs after `-m module`; empty if this is not that module's process."""
+    """Return the `--option value` pairs after `-m module`, or {} for any other command line."""
     for index in range(len(arguments) - 1):
         if arguments[index] == "-m" and arguments[index + 1] == module:
             rest = arguments[index + 2 :]

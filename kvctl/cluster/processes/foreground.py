@@ -1,8 +1,8 @@
-"""A cluster that lives as long as a command: `kvctl up --fg`.
+"""`kvctl up --fg`, which runs a cluster for the duration of the command.
 
-The nodes are the same detached processes as ever; only this command waits instead of returning, and
-stops them when it is told to end (ctrl-c, SIGTERM) or when it fails. If somebody else stops the
-cluster, it ends by itself. A command that fails stops only a cluster that it has made or started.
+The nodes are detached processes as usual. The command waits instead of returning, and stops the
+nodes on Ctrl-C, on SIGTERM or if it fails. It exits if another command stops the cluster. After a
+failure, it stops the cluster only if it created or started it.
 """
 
 from __future__ import annotations
@@ -22,32 +22,32 @@ _LOOK_S = 0.5
 def run_in_foreground(
     *, up: Callable[[], None], is_up: Callable[[], bool], down: Callable[[], object]
 ) -> None:
-    """`up`, wait while the cluster runs, `down`. Must run in the main thread.
+    """Call `up`, wait while the cluster is running, then call `down`. Use the main thread only.
 
-    Raises `KeyboardInterrupt` when it was interrupted (exit code 130), and what `up` raises;
-    returns only when the cluster was stopped from elsewhere.
+    Returns only if another command stops the cluster. Raises `KeyboardInterrupt` when interrupted
+    (exit code 130), and any error from `up`.
     """
-    before, is_as_before = _state(is_up), False
+    before, is_unchanged = _state(is_up), False
     with ended_like_interrupts():
         try:
             up()
             while is_up():
                 time.sleep(_LOOK_S)
         except ClusterNotFoundError:
-            return  # stopped and purged from elsewhere
+            return  # another command purged the cluster
         except StoreError:
-            is_as_before = _state(is_up) == before
+            is_unchanged = _state(is_up) == before
             raise
         finally:
-            # An impatient second ctrl-c does not leave half of it running.
+            # Ignore signals, so that a second Ctrl-C cannot leave some nodes running.
             numbers = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
             with _signals(signal.SIG_IGN, *numbers), suppress(ClusterNotFoundError):
-                if not is_as_before:
+                if not is_unchanged:
                     down()
 
 
 def _state(is_up: Callable[[], bool]) -> bool | None:
-    """Whether the cluster runs; None if there is none."""
+    """Return whether the cluster is running, or None if it does not exist."""
     try:
         return is_up()
     except ClusterNotFoundError:
@@ -55,7 +55,7 @@ def _state(is_up: Callable[[], bool]) -> bool | None:
 
 
 def ended_like_interrupts() -> AbstractContextManager[None]:
-    """In the block SIGTERM, and SIGHUP from a closed terminal, raise `KeyboardInterrupt`."""
+    """Return a context manager in which SIGTERM and SIGHUP raise `KeyboardInterrupt`."""
     return _signals(_interrupt, signal.SIGTERM, signal.SIGHUP)
 
 

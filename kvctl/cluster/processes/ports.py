@@ -1,8 +1,8 @@
-"""Ports for the nodes: chosen once, kept while nobody else takes them, checked before every start.
+"""Node ports, which are chosen once, kept while they stay free, and checked before every start.
 
-Ports are below the range for outgoing connections (from 32768 on Linux, 49152 on macOS). Otherwise
-any program could take a node's port while the node is down. A port is free if it can be bound with
-SO_REUSEADDR, as ZeroMQ does. So old connections in TIME_WAIT do not matter.
+Ports are chosen below the ephemeral range (from 32768 on Linux and 49152 on macOS). Otherwise any
+outgoing connection could take the port of a node that is down. A port counts as free if it can be
+bound with SO_REUSEADDR, as ZeroMQ does, so connections in TIME_WAIT do not matter.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _ATTEMPTS = 200
 
 
 def is_free(host: str, port: int) -> bool:
-    """True if a listener could bind to the port now."""
+    """Return True if a listener could bind to the port."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -44,16 +44,19 @@ def is_listening(pid: int, port: int) -> bool:
         sockets = psutil.Process(pid).net_connections(kind="tcp")
     except psutil.Error:
         return False  # the process has exited, or belongs to another user
-    return any(one.status == psutil.CONN_LISTEN and one.laddr.port == port for one in sockets)
+    return any(
+        connection.status == psutil.CONN_LISTEN and connection.laddr.port == port
+        for connection in sockets
+    )
 
 
 def choose_ports(
     nodes: tuple[NodeSpec, ...], *, reserved: Iterable[int] = (), rng: random.Random | None = None
 ) -> tuple[NodeSpec, ...]:
-    """Give every node that lacks them three free ports; ports already chosen stay.
+    """Assign three free ports to each node that lacks them, keeping ports that are already set.
 
-    `reserved` are ports of other clusters, which may be down at the moment. Raises `PortTakenError`
-    when no free block is found.
+    `reserved` lists the ports of other clusters, which may be down at the moment. Raises
+    `PortTakenError` if no free block is found.
     """
     missing = tuple(spec for spec in nodes if 0 in spec.ports)
     if not missing:
@@ -75,7 +78,7 @@ def choose_ports(
 
 
 def _filled(spec: NodeSpec, numbered: NodeSpec) -> NodeSpec:
-    """The spec with its unchosen ports taken from `numbered`."""
+    """Return the spec with its unset ports taken from `numbered`."""
     return msgspec.structs.replace(
         spec,
         client_port=spec.client_port or numbered.client_port,
@@ -85,14 +88,14 @@ def _filled(spec: NodeSpec, numbered: NodeSpec) -> NodeSpec:
 
 
 def check_ports(nodes: Iterable[NodeSpec]) -> None:
-    """Raises `PortTakenError`, naming the port and its holder, if a node could not bind."""
+    """Raise `PortTakenError`, naming the port and its holder, if any node's port is in use."""
     for spec in nodes:
         for role, port in zip(("client", "peer", "event"), spec.ports, strict=True):
             check_port(spec.host, port, f"{role} port of {spec.name}")
 
 
 def check_port(host: str, port: int, what: str) -> None:
-    """Raises `PortTakenError`, naming the holder, if nobody could bind to `what` now."""
+    """Raise `PortTakenError`, naming the purpose and the holder, if the port is in use."""
     if not is_free(host, port):
         raise PortTakenError(
             f"port {port} ({what}) is already in use{_holder_words(port)}",
@@ -101,61 +104,69 @@ def check_port(host: str, port: int, what: str) -> None:
 
 
 def ports_of(nodes: Iterable[NodeSpec]) -> set[int]:
-    """Every port the nodes were given."""
+    """Return all ports that are assigned to the nodes."""
     return {port for spec in nodes for port in spec.ports if port}
 
 
 def without_ports(nodes: Iterable[NodeSpec]) -> tuple[NodeSpec, ...]:
-    """The same nodes, to be given other ports."""
+    """Return the nodes with their ports cleared, so that new ones can be chosen."""
     blank = {"client_port": 0, "peer_port": 0, "event_port": 0}
     return tuple(msgspec.structs.replace(spec, **blank) for spec in nodes)
 
 
 def process_at(port: int) -> psutil.Process | None:
-    """Who has this port here, if this user may know it."""
-    return _first(pid for pid, one in _connections() if one.laddr and one.laddr.port == port)
+    """Return the local process that uses a port, or None if this user cannot see one."""
+    return _first(
+        pid
+        for pid, connection in _connections()
+        if connection.laddr and connection.laddr.port == port
+    )
 
 
 def server_at(host: str, port: int) -> psutil.Process | None:
-    """Who takes connections to this place. Servers at other addresses may have the same port."""
+    """Return the process that listens at this host and port, ignoring other addresses."""
     try:
-        known = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        resolved = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except OSError:
         return None
-    addresses = {str(place[0]) for *_, place in known} | {"0.0.0.0", "::"}
+    addresses = {str(address[0]) for *_, address in resolved} | {"0.0.0.0", "::"}
     return _first(
         pid
-        for pid, one in _connections()
-        if one.status == psutil.CONN_LISTEN
-        and one.laddr.port == port
-        and one.laddr.ip.removeprefix("::ffff:") in addresses
+        for pid, connection in _connections()
+        if connection.status == psutil.CONN_LISTEN
+        and connection.laddr.port == port
+        and connection.laddr.ip.removeprefix("::ffff:") in addresses
     )
 
 
 def _first(pids: Iterable[int | None]) -> psutil.Process | None:
     for pid in filter(None, pids):
-        with suppress(psutil.NoSuchProcess):  # ended meanwhile
+        with suppress(psutil.NoSuchProcess):  # the process has exited
             return psutil.Process(pid)
     return None
 
 
 def _connections() -> Iterator[tuple[int | None, Any]]:
-    """The TCP sockets of all processes, each with the process if that is known.
+    """Yield every TCP socket with the pid of its process, if known.
 
-    macOS has no list of them for ordinary users. They may only look at each of their own processes.
+    On macOS, ordinary users cannot list all sockets, and can only inspect their own processes.
     """
     try:
-        yield from [(one.pid, one) for one in psutil.net_connections(kind="tcp")]
+        yield from [
+            (connection.pid, connection) for connection in psutil.net_connections(kind="tcp")
+        ]
     except psutil.AccessDenied:
         for process in psutil.process_iter():
-            with suppress(psutil.Error):  # another user's, or ended meanwhile
-                yield from [(process.pid, one) for one in process.net_connections(kind="tcp")]
+            with suppress(psutil.Error):  # another user's process, or it has exited
+                yield from [
+                    (process.pid, connection) for connection in process.net_connections(kind="tcp")
+                ]
 
 
 def _holder_words(port: int) -> str:
-    """` by NAME (process 7)` if the system lets us know, else nothing."""
+    """Return ` by NAME (process 7)` for the port's holder, or "" if it cannot be identified."""
     try:
         process = process_at(port)
         return f" by {words_for(process)}" if process else ""
     except (psutil.Error, OSError):
-        return ""  # the port is taken, whoever has it
+        return ""  # the holder's name is optional

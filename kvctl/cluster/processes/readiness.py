@@ -1,9 +1,9 @@
-"""Waiting until a started node is ready.
+"""Waiting for started nodes to become ready.
 
-A node is ready when it answers with the nonce it was started with, and when it and every other
-running node have links to each other, except links that an injected fault cuts. A node with a
-restored disk does not count in reads until it was compared with others, so that is awaited, too. If
-the process ends meanwhile, its own error message is raised.
+A node is ready when it responds with the nonce that it was started with, and has links to and from
+every other running node, except links that an injected fault cuts. A node with a restored disk does
+not count toward read quorums until it has rebuilt from its peers, so the wait covers that too. If
+the process exits during the wait, its own error message is raised.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from kvctl_node.config.node_layout import EXIT_PORT_TAKEN
 from kvctl_node.protocol.status import NodeSnapshot
 
 _ASK_S = 0.25
-"""How long one round waits for answers; a starting node is asked again in the next."""
+"""The timeout for one round of status queries. A node that is starting is retried in the next."""
 _PAUSE_S = 0.02
 _UNSURE = ("rebuilding", JOINING)
-"""States of a node that may not know who the members are."""
+"""The states in which a node may not know the current membership."""
 
 
 def wait_until_ready(
@@ -35,22 +35,22 @@ def wait_until_ready(
     *,
     timeout_s: float,
 ) -> Snapshots:
-    """Wait until every awaited node serves, and it and the other running nodes see each other.
+    """Wait until the awaited nodes are serving and linked to all other running nodes.
 
-    It also waits until every read can have its quorum, whatever nodes are still being rebuilt.
+    This also waits until rebuilds have progressed enough for every read to reach its quorum.
 
-    `processes` are all nodes that run (awaited ones among them). Nodes that run but are paused or
-    do not answer at all, and are not awaited, are not waited for. Returns the last snapshots.
-    Raises `NodeStartError` if an awaited process ends, `WaitTimeoutError` saying what is missing.
+    `processes` contains all running nodes, including the awaited ones. Other nodes are ignored if
+    they are paused or unresponsive. Returns the last snapshots. Raises `NodeStartError` if an
+    awaited process exits, and `WaitTimeoutError` with the reason that the nodes were not ready.
     """
-    wanted = list(awaited)
-    # The last round takes as long as the others: busy nodes would seem silent in a shorter one.
+    awaited_names = list(awaited)
+    # Do not shorten the last round, because busy nodes would then appear unresponsive.
     round_s = min(_ASK_S, max(0.01, timeout_s))
     with AdminConnections(config, directory.keys) as connections:
         for _ in looks(timeout_s, every_s=_PAUSE_S):
-            running = _running(directory, processes, wanted)
+            running = _running(directory, processes, awaited_names)
             snapshots = connections.ask_status(running, timeout_s=round_s)
-            missing = missing_for_readiness(wanted, processes, snapshots)
+            missing = missing_for_readiness(awaited_names, processes, snapshots)
             missing = missing or missing_for_reads(config, snapshots)
             if not missing:
                 return snapshots
@@ -64,7 +64,7 @@ def wait_until_ready(
 def _running(
     directory: ClusterDirectory, processes: Mapping[str, ProcessIdentity], awaited: Iterable[str]
 ) -> list[str]:
-    """The nodes worth asking. Raises `NodeStartError` if an awaited one is gone."""
+    """Return the nodes that can respond. Raises `NodeStartError` if an awaited one has exited."""
     states = {name: state_of(identity) for name, identity in processes.items()}
     for name in awaited:
         if states[name] is ProcessState.GONE:
@@ -73,48 +73,49 @@ def _running(
 
 
 def start_failure(directory: ClusterDirectory, name: str, nonce: str = "") -> NodeStartError:
-    """The error for a node that ended although it should run, in the node's own words."""
-    last = last_words(directory, name, nonce)
-    reason = last.message.rstrip(".") or "no error was logged"
-    kind = PortTakenError if last.code == EXIT_PORT_TAKEN else NodeStartError
+    """Return the error for a node that exited during startup, with the node's own message."""
+    exit_record = last_words(directory, name, nonce)
+    reason = exit_record.message.rstrip(".") or "no error was logged"
+    kind = PortTakenError if exit_record.code == EXIT_PORT_TAKEN else NodeStartError
     return kind(
         f"{name} exited during startup: {reason}",
-        hint=last.hint or f"see the log in {directory.node(name)}",
+        hint=exit_record.hint or f"see the log in {directory.node(name)}",
     )
 
 
 def missing_for_readiness(
     awaited: Iterable[str], processes: Mapping[str, ProcessIdentity], snapshots: Snapshots
 ) -> str:
-    """What is missing, in words ("" if nothing is): `n2 does not answer`, `n1 does not see n3`.
+    """Return the reason that the awaited nodes are not ready, or "" if they are.
 
-    Nobody sees a node that has left, or was to join and never did, though its process is there.
+    Links are not required for a node that has left or never joined, even if its process is running.
     """
-    wanted = list(awaited)
-    for name in wanted:
+    awaited_names = list(awaited)
+    for name in awaited_names:
         snapshot = snapshots.get(name)
         if snapshot is None:
             return f"{name} is not responding"
         if snapshot.nonce != processes[name].nonce:
             return f"an unexpected process is responding as {name}"
     members = _members(snapshots)
-    for one in members:
-        for other in members:
-            if one == other or (one not in wanted and other not in wanted):
+    for node in members:
+        for peer in members:
+            if node == peer or (node not in awaited_names and peer not in awaited_names):
                 continue
-            if not sees(snapshots[one], other) and not _is_cut(snapshots, one, other):
-                return f"{one} cannot reach {other}"
+            if not sees(snapshots[node], peer) and not _is_cut(snapshots, node, peer):
+                return f"{node} cannot reach {peer}"
     return ""
 
 
 def missing_for_reads(config: ClusterConfig, snapshots: Snapshots) -> str:
-    """The nodes being rebuilt, if reads have to wait for them; "" if not.
+    """Return a message if too many nodes are rebuilding for reads to succeed, otherwise "".
 
-    Only while all nodes run and no link is cut: otherwise they cannot end it by themselves.
+    This applies only if all nodes are running and no link is cut. Otherwise the rebuild cannot
+    finish, and waiting would not help.
     """
     if len(snapshots) < len(config.nodes):
         return ""
-    if any(one.transport.cut_peers for one in snapshots.values()):
+    if any(snapshot.transport.cut_peers for snapshot in snapshots.values()):
         return ""
     rebuilding = sorted(name for name in _members(snapshots) if snapshots[name].rebuilding)
     if len(rebuilding) <= config.quorum.n - config.quorum.r:
@@ -123,19 +124,25 @@ def missing_for_reads(config: ClusterConfig, snapshots: Snapshots) -> str:
 
 
 def _members(snapshots: Snapshots) -> list[str]:
-    """Those of the nodes that belong to the cluster, by the nodes that are sure."""
-    sure = {name: one for name, one in snapshots.items() if one.state not in _UNSURE}
-    known = {*sure, *(peer for one in sure.values() for peer in one.peers)} or {*snapshots}
-    return [name for name, one in snapshots.items() if name in known and one.state != LEAVING]
+    """Return the nodes that are members, according to the nodes that know the membership."""
+    synced = {
+        name: snapshot for name, snapshot in snapshots.items() if snapshot.state not in _UNSURE
+    }
+    known = {*synced, *(peer for snapshot in synced.values() for peer in snapshot.peers)} or {
+        *snapshots
+    }
+    return [
+        name for name, snapshot in snapshots.items() if name in known and snapshot.state != LEAVING
+    ]
 
 
 def _is_cut(snapshots: Snapshots, one: str, other: str) -> bool:
-    """Whether an injected fault keeps two nodes apart: it was asked for, and is not waited out."""
+    """Return True if an injected fault separates two nodes, so their link is not waited for."""
     return (
         other in snapshots[one].transport.cut_peers or one in snapshots[other].transport.cut_peers
     )
 
 
 def sees(snapshot: NodeSnapshot, peer: str) -> bool:
-    """Whether a node says it can reach a peer."""
+    """Return True if the node reports the peer as reachable."""
     return peer in snapshot.peers and snapshot.peers[peer].reachable

@@ -1,8 +1,8 @@
-"""Starting a node's process in the background, and reading why one ended.
+"""Starting node and background processes, and reading why a node exited.
 
-A node is `python -m kvctl_node` in a session of its own, so it gets no signals from the terminal
-and outlives the command that started it. `-P` keeps the working directory, which is the cluster's,
-off the module path. `readiness` waits until the node serves.
+A node runs as `python -m kvctl_node` in its own session, so it receives no signals from the
+terminal and outlives the command that started it. `-P` keeps the working directory, which is the
+cluster directory, off the module path. `readiness` waits until the node is serving.
 """
 
 from __future__ import annotations
@@ -37,8 +37,10 @@ _HINT = "hint: "
 def spawn_node(
     directory: ClusterDirectory, name: str, cluster_id: str, known: NodeRun
 ) -> ProcessIdentity:
-    """Start the process of a node, of which this is known. Raises `NodeStartError` if the system
-    cannot start it."""
+    """Start a node's process, and pass it the generation and actor epoch from `node_run`.
+
+    Raises `NodeStartError` if the process cannot be started.
+    """
     make_private_directory(directory.node(name))
     _put_note_aside(directory, name)
     nonce = secrets.token_hex(16)
@@ -62,24 +64,21 @@ def spawn_node(
 
 
 def _put_note_aside(directory: ClusterDirectory, name: str) -> None:
-    """The last note's room is kept for the next: on a full disk there may be no other."""
-    note = directory.node(name) / EXIT_FILE
+    """Rename the last exit record to reserve its space for the next one, in case the disk fills."""
+    record_path = directory.node(name) / EXIT_FILE
     try:
-        note.replace(note.with_name(EXIT_ROOM_FILE))
+        record_path.replace(record_path.with_name(EXIT_ROOM_FILE))
     except FileNotFoundError:
         return
     except OSError as error:
         raise NodeStartError(
-            f"{name} cannot write to its data directory {note.parent}: {error.strerror}",
+            f"{name} cannot write to its data directory {record_path.parent}: {error.strerror}",
             hint="make the directory writable, then start the node again; its data is intact",
         ) from error
 
 
 def spawn_deferred(directory: ClusterDirectory, what: str, *options: str, due_ms: int = 0) -> str:
-    """Start a process that does something to the cluster later (`kvctl.deferred`); its nonce.
-
-    `what` names its log.
-    """
+    """Start a background process (`kvctl.deferred`) for the cluster, and return its nonce."""
     nonce = secrets.token_hex(16)
     arguments = ["--directory", str(directory.path), "--nonce", nonce, "--due-ms", str(due_ms)]
     _start_deferred(directory, what, [*arguments, *options])
@@ -90,25 +89,31 @@ def _start_deferred(directory: ClusterDirectory, what: str, arguments: list[str]
     spawn_detached(
         DEFERRED_MODULE,
         arguments,
-        working_directory=Path("/"),  # it must not keep a removed directory busy
+        working_directory=Path("/"),  # so that it does not keep a deleted directory open
         stderr_path=directory.path / f"deferred-{what}.log",
         what="a background process",
     )
 
 
 def replace_deferred(directory: ClusterDirectory) -> None:
-    """Start anew, with the same arguments, what an earlier version has left running beside the
-    nodes: it is about to be shut out of the cluster. Raises `NodeStartError`."""
+    """Restart an earlier release's background processes with the same arguments.
+
+    That release is about to be locked out of the cluster. Raises `NodeStartError`.
+    """
     earlier = deferred_arguments(directory.path)
-    others = {one: arguments for one, arguments in earlier.items() if one.pid != os.getpid()}
+    others = {
+        identity: arguments
+        for identity, arguments in earlier.items()
+        if identity.pid != os.getpid()
+    }
     end_processes(list(others))
     for arguments in others.values():
-        if "worker" not in arguments:  # of autoscaling: its watcher starts it
+        if "worker" not in arguments:  # the autoscaler's watcher starts its own worker
             _start_deferred(directory, "gateway" if "--gateway" in arguments else "anew", arguments)
 
 
 def see_members_through(directory: ClusterDirectory) -> None:
-    """Leave a process behind that waits for a change of members, and ends who has left."""
+    """Start a process that waits for a membership change and stops the decommissioned nodes."""
     spawn_deferred(directory, "members", "--see-members-through")
 
 
@@ -120,9 +125,10 @@ def start_autoscaling(directory: ClusterDirectory) -> None:
 def spawn_detached(
     module: str, arguments: list[str], *, working_directory: Path, stderr_path: Path, what: str
 ) -> int:
-    """Run a Python module in a session of its own; returns the pid. Raises `NodeStartError`."""
+    """Run a Python module in its own session, and return the pid. Raises `NodeStartError`."""
     try:
-        # Truncated at every start: it holds what logging could not, and so stays small.
+        # The file is truncated at every start. It holds only output that bypassed logging, so it
+        # stays small.
         with stderr_path.open("wb") as stderr:
             child = subprocess.Popen(
                 [sys.executable, "-P", "-m", module, *arguments],
@@ -135,15 +141,15 @@ def spawn_detached(
     except OSError as error:
         raise NodeStartError(f"cannot start {what}: {error.strerror}") from error
     adopt(child)
-    child.returncode = 0  # `adopt` waits for it; a `Popen` warns when its process outlives it
+    child.returncode = 0  # `reap` waits for it; this suppresses Popen's ResourceWarning
     return child.pid
 
 
 def last_words(directory: ClusterDirectory, name: str, nonce: str = "") -> ExitRecord:
-    """Why a node ended, by its own account; without a message if it left none.
+    """Return a node's own account of why it exited, with an empty message if it left none.
 
-    `exit.json` (under this `nonce`, if one is given), else the last line that it wrote to its
-    standard error, and the hint below it.
+    This uses `exit.json`, which must match `nonce` if one is given. It falls back to the last
+    message and hint in the node's standard error.
     """
     record = read_exit_record(directory.node(name), nonce)
     if record is not None and record.message:

@@ -1,8 +1,9 @@
-"""A home directory that is removed with the process that made it, however that process dies.
+"""A home directory that is removed when the process that created it exits, even by SIGKILL.
 
-At a normal end its owner removes it. After a SIGKILL nobody could, so each has a watchdog: a shell
-that reads from a pipe whose other end only the owner has. When that is gone, the pipe ends, and the
-shell types `kvctl down --purge` for each cluster. After a normal end there is nothing left to do.
+Normally the owner removes the directory. To cover SIGKILL, each directory has a watchdog: a shell
+that reads from a pipe whose write end only the owner holds. When the owner exits, the pipe closes,
+and the shell runs `kvctl down --purge` for each cluster. After a normal exit, the watchdog finds
+nothing to do.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ fi
 
 
 class TemporaryHome:
-    """Made at once; belongs to this process, and not to those that it forks."""
+    """A temporary home directory, owned by the process that created it and not by its forks."""
 
     def __init__(self) -> None:
         self.path = Path(tempfile.mkdtemp(prefix="kvctl-")).resolve()
@@ -38,22 +39,21 @@ class TemporaryHome:
 
     @property
     def is_ours(self) -> bool:
-        """Whether this process made it, and may remove it."""
+        """Whether this process created the directory, and may therefore remove it."""
         return self._owner == os.getpid()
 
     def remove(self) -> None:
-        """Delete it with all that is left in it; idempotent."""
+        """Delete the directory and its contents. This is idempotent."""
         shutil.rmtree(self.path, ignore_errors=True)
         if self._watchdog is not None:
-            self._watchdog.communicate()  # closes the pipe; the watchdog finds nothing and ends
+            self._watchdog.communicate()  # closes the pipe, so the watchdog exits
             self._watchdog = None
 
     def begin_anew(self) -> None:
-        """In a forked child: let go of the pipe whose end tells the watchdog that the owner is
-        gone."""
+        """Close the watchdog's pipe in a forked child, so that only the owner keeps it open."""
         if self._watchdog is not None and self._watchdog.stdin is not None:
             self._watchdog.stdin.close()
-            self._watchdog.returncode = 0  # no child of this process: there is nothing to wait for
+            self._watchdog.returncode = 0  # not a child of this process, so never wait for it
             self._watchdog = None
 
 

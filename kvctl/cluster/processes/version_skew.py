@@ -1,8 +1,8 @@
-"""Nodes that another version of kvctl started, and that still run after an upgrade.
+"""Detection of nodes that another kvctl release started and that are still running.
 
-A process keeps the code it was started with, and its command line says which that is. As long as
-both versions speak the same protocol, the nodes work together. Else a node of this version would be
-alone among the others, and is not started.
+A process keeps the code that it was started with, and its command line identifies the release.
+Nodes of different releases work together if they use the same protocol version. Otherwise a new
+node could not communicate with the others, so it is not started.
 """
 
 from __future__ import annotations
@@ -25,48 +25,48 @@ from kvctl_node.protocol.codec import PROTOCOL_VERSION
 
 
 class Release(NamedTuple):
-    """A version of kvctl, as far as running nodes are concerned."""
+    """A kvctl release and its protocol version."""
 
     version: str
     protocol: str
-    """Of the messages between nodes, and with clients."""
+    """The version of the protocol between nodes, and between nodes and clients."""
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        """What a node's command line says of it."""
+        """The arguments that identify this release on a node's command line."""
         return "--version", self.version, "--protocol", self.protocol
 
 
 THIS = Release(VERSION, str(PROTOCOL_VERSION))
 _FIRST, _SECOND = Release("0.1.0", "4"), Release("0.2.0", "5")
-"""Their command lines do not say it; the second one began to name the cluster there."""
+"""The releases that have no `--version` argument. Only 0.2.0 has `--cluster-id`."""
 
 
 def other_releases(processes: Mapping[str, ProcessIdentity]) -> dict[str, Release]:
-    """Those of the nodes that run another version than this one, and which."""
+    """Return the release of each node that runs a different kvctl version."""
     releases = {name: _release_of(identity.pid) for name, identity in processes.items()}
-    return {name: one for name, one in releases.items() if one.version != THIS.version}
+    return {name: release for name, release in releases.items() if release.version != THIS.version}
 
 
 def _release_of(pid: int) -> Release:
     try:
         options = module_options(arguments_of(psutil.Process(pid)), NODE_MODULE)
     except psutil.Error:
-        return THIS  # it has just ended
+        return THIS  # the process has just exited
     if "--version" in options:
         return Release(options["--version"], options.get("--protocol", ""))
     if not options:
-        return THIS  # it is just being started
+        return THIS  # the process is still starting
     return _SECOND if "--cluster-id" in options else _FIRST
 
 
 def refuse_strangers(processes: Mapping[str, ProcessIdentity]) -> None:
-    """Raises `ClusterUnreachableError` if one of these nodes speaks another protocol."""
+    """Raise `ClusterUnreachableError` if any of the nodes uses a different protocol version."""
     others = other_releases(processes)
-    strangers = [name for name, one in others.items() if one.protocol != THIS.protocol]
-    if strangers:
+    incompatible = [name for name, release in others.items() if release.protocol != THIS.protocol]
+    if incompatible:
         raise ClusterUnreachableError(
-            f"{still_run({name: others[name] for name in strangers})}, whose protocol is "
+            f"{still_run({name: others[name] for name in incompatible})}, whose protocol is "
             f"incompatible with {VERSION}",
             hint=f"run `kvctl restart --all` to upgrade all nodes to {VERSION} at the same time; "
             "no data is lost",
@@ -74,5 +74,5 @@ def refuse_strangers(processes: Mapping[str, ProcessIdentity]) -> None:
 
 
 def still_run(others: Mapping[str, Release]) -> str:
-    """`n1,n2 still run kvctl 0.1.0`."""
-    return node_names.still_run({name: one.version for name, one in others.items()})
+    """Return a clause such as `n1,n2 still run kvctl 0.1.0`."""
+    return node_names.still_run({name: release.version for name, release in others.items()})

@@ -1,10 +1,10 @@
-"""What is done to a cluster's directory, and the registry of all clusters.
+"""Persistent cluster state: the cluster directory, its lock and the registry.
 
-`kvctl.paths` says where clusters live, and which one a command means.
+`kvctl.paths` defines where clusters are stored and which one a command selects.
 
-* `creation`: makes a cluster's directory, and recognises one that was copied.
-* `older_data`: brings what an earlier version wrote to the present data format.
-* `held_state`: configuration and run state, for the command that holds the lock.
-* `run_state`: the registry: which nodes should run, and as which process.
-* `locking`: one command at a time changes a cluster.
+* `create`: creates a cluster directory, or adopts a copied one.
+* `lock`: ensures that only one command at a time modifies a cluster.
+* `locked_state`: the configuration and run state, for the command that holds the lock.
+* `registry`: records which nodes should be running, and their processes.
+* `autoscale`: stores the autoscaler's latest decision.
 """

@@ -1,4 +1,4 @@
-"""The last result of autoscaling: for people, and for the next worker."""
+"""The autoscaler's saved state, for `kvctl autoscale status` and for the next worker."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class AutoscaleState(msgspec.Struct, frozen=True, kw_only=True):
     """The content of `autoscale.json` in the cluster's directory."""
 
     added: tuple[str, ...] = ()
-    """Servers that autoscaling added, oldest first: only these are ever removed."""
+    """The nodes that the autoscaler added, oldest first. It removes only these nodes."""
     at_ms: int = 0
     """Wall-clock time of the last sample."""
     load: float = 0.0
@@ -43,7 +43,7 @@ class AutoscaleDocument(AutoscaleConfig, frozen=True, kw_only=True):
 
 
 def read_state(directory: ClusterDirectory) -> AutoscaleState:
-    """The last state; an empty one if there is none."""
+    """Return the saved state, or an empty state if the file is missing or unreadable."""
     try:
         return msgspec.json.decode((directory.path / STATE_FILE).read_bytes(), type=AutoscaleState)
     except (OSError, *UNREADABLE):
@@ -51,13 +51,13 @@ def read_state(directory: ClusterDirectory) -> AutoscaleState:
 
 
 def forget_added(directory: ClusterDirectory, name: str) -> None:
-    """A server is gone: a person may use its name again. Raises as `write_state`."""
+    """Drop a removed node from `added`, because a user may reuse its name. Raises `HomeError`."""
     state = read_state(directory)
     if name in state.added:
-        added = tuple(one for one in state.added if one != name)
+        added = tuple(other for other in state.added if other != name)
         write_state(directory, msgspec.structs.replace(state, added=added))
 
 
 def write_state(directory: ClusterDirectory, state: AutoscaleState) -> None:
-    """Raises `HomeError` if the file cannot be written."""
+    """Save the state. Raises `HomeError` if the file cannot be written."""
     write_private_file(directory.path / STATE_FILE, msgspec.json.encode(state))

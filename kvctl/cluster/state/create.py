@@ -1,7 +1,7 @@
-"""Making a cluster's directory: identity, ports, keys, and `cluster.json` last of all.
+"""Creation of a cluster directory: the cluster ID, ports, keys and, last, `cluster.json`.
 
-A cluster exists from the moment `cluster.json` does. A crash before that leaves a directory that is
-no cluster; the next `up` of that name completes it, `doctor` reports it meanwhile.
+A cluster exists as soon as `cluster.json` does. A crash before that leaves an incomplete directory,
+which `doctor` reports and the next `up` with that name completes.
 """
 
 from __future__ import annotations
@@ -23,31 +23,30 @@ from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
 from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
 
-# ------------------------------------------------------------------ copied cluster
-# Copied clusters: how a copied directory is recognised, and made a cluster of its own.
+# ------------------------------------------------------------------ copied clusters
 #
-# A copied home has the same keys, ports and ids as the original. If both were used, a client of one
-# could reach the nodes of the other, and its writes would be stored in the wrong cluster. So
-# `cluster.json` says where kvctl made the directory (`made_at`), and every command except `up`
-# refuses a directory that is elsewhere. `up` makes it a cluster of its own. It gets a new id, to
-# which context tokens are bound; new keys, so that neither side can talk to the other; and new
-# ports if the first cluster is still there.
+# A copied home has the same keys, ports and IDs as the original. If both were used, a client of one
+# could reach the nodes of the other and write to the wrong cluster. `cluster.json` therefore
+# records where kvctl created the directory (`made_at`), and every command except `up` rejects a
+# directory that does not match. `up` makes the copy an independent cluster. The copy gets a new ID,
+# to which context tokens are bound; new keys, so that the two clusters cannot communicate; and new
+# ports if the original still exists.
 #
-# Its nodes keep their disks (`former_clusters`). The copy has everything that was acknowledged when
-# it was made, so the nodes need not rebuild, but they take new actor epochs.
+# The copy's nodes keep their disks (`former_clusters`). They have every write that was acknowledged
+# before the copy was made, so they do not need to rebuild, but they start new actor epochs.
 #
-# A copy is recognised by the inode of the file `format`, which never changes after the directory
-# was made. A restored file may get the same inode; then its time of change and its path differ.
-# Renaming or moving the directory within its file system is no copy, and neither is `chmod -R`. If
-# `made_at` is "", nothing is compared. This is for a directory on a second host, from which one
-# connects to nodes that run elsewhere.
+# A copy is detected by the inode of the `format` file, which never changes after the directory is
+# created. A restored file may get the same inode, but then its ctime and path both differ. Renaming
+# or moving the directory within its file system does not count as copying, and neither does
+# `chmod -R`. An empty `made_at` disables the check, for a directory on a second host that is used
+# to connect to remote nodes.
 
 
 def adopt_copy(held: HeldState) -> str:
-    """Make a copied directory a cluster of its own; returns a sentence about that.
+    """Make a copied directory an independent cluster, and return a message for the user.
 
-    A crash half-way leaves a copy, and the next `up` completes it. Raises `AlreadyRunningError`,
-    `HomeError`, `PortTakenError`.
+    After a crash partway through, the directory is still a copy, and the next `up` completes the
+    adoption. Raises `AlreadyRunningError`, `HomeError` or `PortTakenError`.
     """
     directory, config = held.directory, held.config
     running = [node.name for node in held.found if node.directory == directory.path]
@@ -57,29 +56,29 @@ def adopt_copy(held: HeldState) -> str:
             f"{', '.join(running)}",
             hint=f"run `kvctl -c {directory.name} down`, then `kvctl -c {directory.name} up`",
         )
-    first = MadeAt.parse(config.made_at).path
-    first_is_there = first != directory.path and ClusterDirectory(first).exists()
-    nodes = find_ports(directory, config.nodes, anew=first_is_there)
+    source = MadeAt.parse(config.made_at).path
+    original_exists = source != directory.path and ClusterDirectory(source).exists()
+    nodes = find_ports(directory, config.nodes, anew=original_exists)
     try:
         for name in (*config.names, CLIENT_KEY_NAME):
             key_path(directory.keys, name).unlink(missing_ok=True)
     except OSError as error:
         raise HomeError(f"cannot replace {error.filename}: {error.strerror}") from error
     create_keys(directory.keys, config.names)
-    own = msgspec.structs.replace(
+    adopted = msgspec.structs.replace(
         config,
         name=directory.name,
         nodes=nodes,
         cluster_id=uuid.uuid4().hex,
         former_clusters=(*config.former_clusters, config.cluster_id),
         made_at=str(directory.place()),
-        ports_chosen=config.ports_chosen or first_is_there,
+        ports_chosen=config.ports_chosen or original_exists,
     )
-    held.save(own)
-    held.remember_cluster(held.run.of_a_copy(own.cluster_id))
-    ports = "new encryption keys and ports" if first_is_there else "new encryption keys"
+    held.save(adopted)
+    held.remember_cluster(held.run.of_a_copy(adopted.cluster_id))
+    ports = "new encryption keys and ports" if original_exists else "new encryption keys"
     return (
-        f"this directory was copied from {first} and is now an independent cluster with {ports}; "
+        f"this directory was copied from {source} and is now an independent cluster with {ports}; "
         "it rejects causal context tokens from the original"
     )
 
@@ -90,10 +89,10 @@ _PORT_ATTEMPTS = 3
 def create_cluster(
     directory: ClusterDirectory, options: UpOptions
 ) -> tuple[ClusterConfig, tuple[str, ...]]:
-    """Make the cluster; the caller holds its lock. Returns its configuration and announcements.
+    """Create the cluster, and return its configuration and messages for the user.
 
-    Raises `ContradictionError`, `ConfigError`, `PortTakenError`, `HomeError`; nothing that counts
-    as a cluster is left then.
+    The caller must hold the lock. Raises `ContradictionError`, `ConfigError`, `PortTakenError` or
+    `HomeError`, in which case no cluster is created.
     """
     config, announcements = new_config(directory.name, options)
     check_open_files(config)
@@ -104,7 +103,7 @@ def create_cluster(
         ports_chosen=not ports_of(config.nodes),
     )
     if not config.ports_chosen:
-        check_ports(config.nodes)  # before anything is made; no others would be chosen later
+        check_ports(config.nodes)  # fail early, because explicit ports are never reassigned
     create_keys(directory.keys, config.names)
     for name in config.names:
         make_private_directory(directory.node(name))
@@ -117,43 +116,43 @@ def create_cluster(
 def open_existing(
     directory: ClusterDirectory, options: UpOptions, caller: Caller
 ) -> tuple[HeldState, tuple[str, ...]]:
-    """The cluster of a directory, made one of its own if it is a copy, with what a given file
-    changes; and announcements.
+    """Open an existing cluster for `up`, and return its state and messages for the user.
 
-    The caller holds its lock. Raises what `ClusterDirectory.load` and `adopt_copy` raise, and
-    `ContradictionError` if the options contradict it.
+    This adopts the directory if it is a copy, and applies the changes in a configuration file. The
+    caller must hold the lock. Raises `ContradictionError` if the options conflict with the cluster,
+    and the same errors as `ClusterDirectory.load` and `adopt_copy`.
     """
     config = directory.load_copy()
     check_room(directory, config.names)
-    held = HeldState(directory, with_place(directory, config), caller)
-    announcements = (adopt_copy(held),) if directory.is_copy(held.config) else ()
-    check_contradictions(held.config, options, ephemeral=held.run.ephemeral)
+    state = HeldState(directory, with_place(directory, config), caller)
+    announcements = (adopt_copy(state),) if directory.is_copy(state.config) else ()
+    check_contradictions(state.config, options, ephemeral=state.run.ephemeral)
     if options.config is None:
-        return held, announcements
+        return state, announcements
     config, changes = apply_at_start(
-        held.config, overlay(options.config, options), running=bool(held.processes())
+        state.config, overlay(options.config, options), running=bool(state.processes())
     )
     if changes:
-        held.save(config)
-    return held, announcements + changes
+        state.save(config)
+    return state, announcements + changes
 
 
 def start_all(held: HeldState, *, timeout_s: float | None) -> tuple[tuple[str, ...], str]:
-    """Start all nodes that do not run. Returns their names, and which port was lost ("" if none).
+    """Start all nodes that are down. Return their names and the port conflict message, if any.
 
-    While a cluster is down, its ports are free for all: another program may take one, or a cluster
-    of another home, which cannot know of them. Then others are chosen, unless a person chose them,
-    or some nodes run and are known by theirs. Raises what `single_nodes.start_nodes` raises.
+    While a cluster is down, another program or a cluster in another home can take its ports. New
+    ports are then chosen, unless the user set the ports or some nodes are still running on them.
+    Raises the same errors as `start_nodes`.
     """
-    may_choose = held.config.ports_chosen and not held.processes()
-    lost = ""
+    can_reassign = held.config.ports_chosen and not held.processes()
+    conflict = ""
     for attempt in range(1, _PORT_ATTEMPTS + 1):
         try:
-            return start_nodes(held, (), timeout_s=timeout_s), lost
+            return start_nodes(held, (), timeout_s=timeout_s), conflict
         except PortTakenError as error:
-            if not may_choose or attempt == _PORT_ATTEMPTS:
+            if not can_reassign or attempt == _PORT_ATTEMPTS:
                 raise
-            lost = error.message
+            conflict = error.message
             stop_nodes(held)
             nodes = find_ports(held.directory, held.config.nodes, anew=True)
             held.save(msgspec.structs.replace(held.config, nodes=nodes))
@@ -163,9 +162,9 @@ def start_all(held: HeldState, *, timeout_s: float | None) -> tuple[tuple[str, .
 def find_ports(
     directory: ClusterDirectory, nodes: tuple[NodeSpec, ...], *, anew: bool = False
 ) -> tuple[NodeSpec, ...]:
-    """Give free ports to the nodes that lack them; `anew`: to all, others than they have.
+    """Assign free ports to the nodes that have none, or new ports to all nodes if `reassign`.
 
-    Not those of the other clusters of this home, which may be down and want theirs back. Raises
+    The ports of other clusters in this home are avoided, even if those clusters are down. Raises
     `PortTakenError`.
     """
     reserved = ports_of(nodes)
@@ -175,5 +174,5 @@ def find_ports(
         try:
             reserved |= ports_of(other.load_copy().nodes)
         except StoreError:
-            continue  # no cluster, or an unreadable one: `doctor` reports it
+            continue  # incomplete or unreadable, which `doctor` reports
     return choose_ports(without_ports(nodes) if anew else nodes, reserved=reserved)

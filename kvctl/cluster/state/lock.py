@@ -1,13 +1,13 @@
-"""One command at a time changes a cluster: an advisory lock that says who holds it.
+"""The advisory lock that lets only one command at a time modify a cluster.
 
-The lock is `flock` on a file in the cluster's directory, so the kernel releases it when its holder
-dies, however it dies: there are no stale locks. The file's content (pid, command, since when) is
-only for people; the lock itself never depends on it. If it is still there while nobody holds the
-lock, the last holder died in the middle of its work, which `doctor` reports.
+The lock is an `flock` on a file in the cluster directory. The kernel releases it however the holder
+exits, so there are no stale locks. The file's content (pid, command and start time) is only
+informational. If the content is present while the lock is free, the last holder died in the middle
+of its work, which `doctor` reports.
 
-`down --purge` deletes the directory and the lock file with it. Whoever waited then holds a lock on
-a file that is no longer there, which excludes nobody; so after acquiring, the path is compared with
-the open file, and if they differ the lock is taken anew.
+`down --purge` deletes the directory, including the lock file. A waiter would then hold a lock on a
+deleted file, which excludes no other process. After acquiring the lock, the waiter therefore
+compares the path with the open file, and retries if they differ.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _COMMAND_CHARS_MAX = 200
 
 
 class LockHolder(msgspec.Struct, frozen=True):
-    """Who holds, or last held, a lock."""
+    """The process that holds, or last held, a lock."""
 
     pid: int
     command: str
@@ -43,27 +43,27 @@ class LockHolder(msgspec.Struct, frozen=True):
 
 
 def tell_nobody(sentence: str) -> None:
-    """The default for `notify`."""
+    """Discard a message. This is the default for `notify` and `warn`."""
 
 
 class Caller(NamedTuple):
-    """Who acts on a cluster: how long it waits for others, and what it is told meanwhile."""
+    """The lock timeout and message callbacks of the code that operates on a cluster."""
 
     command: str = ""
-    """What others are told who wait for it; "": the command line."""
+    """The name shown to commands that wait for this caller's lock. Defaults to the command line."""
     lock_wait_s: float = 30.0
     notify: Callable[[str], None] = tell_nobody
-    """Told, in one sentence each, what is waited for."""
+    """The callback for progress messages, such as what the operation is waiting for."""
     warn: Callable[[str], None] = tell_nobody
-    """Told before earlier versions of kvctl are shut out."""
+    """The callback for the warning that an upgrade locks out earlier kvctl releases."""
 
     def lock(self, path: Path) -> AbstractContextManager[None]:
-        """Hold a lock; see `hold_lock`."""
+        """Return a context manager that holds the lock at `path`. See `hold_lock`."""
         return hold_lock(path, wait_s=self.lock_wait_s, command=self.command, notify=self.notify)
 
 
 def command_line() -> str:
-    """The command this process runs, as a person could type it."""
+    """Return this process's command line, shell-quoted and truncated."""
     program = Path(sys.argv[0])
     name = program.parent.name if program.name == "__main__.py" else program.name
     return quoted_command(name, *sys.argv[1:])[:_COMMAND_CHARS_MAX]
@@ -73,11 +73,11 @@ def command_line() -> str:
 def hold_lock(
     path: Path, *, wait_s: float, command: str = "", notify: Callable[[str], None] = tell_nobody
 ) -> Iterator[None]:
-    """Hold the lock at `path`, waiting up to `wait_s` seconds for whoever holds it.
+    """Hold the lock at `path`, waiting up to `wait_s` seconds for the current holder.
 
-    Others are told that `command` holds it ("": the command line). `notify` is told once whom this
-    one waits for. Raises `LockedError` naming the holder when the wait is
-    over, `ClusterNotFoundError` when the directory is not there (or goes away meanwhile).
+    `command` is shown to other waiters, and defaults to the command line. If the lock is busy,
+    `notify` is called once with a message that names the holder. Raises `LockedError` on timeout,
+    and `ClusterNotFoundError` if the directory does not exist or is deleted during the wait.
     """
     descriptor = _acquire(path, time.monotonic() + wait_s, notify)
     try:
@@ -91,8 +91,8 @@ def hold_lock(
 def lock_file(descriptor: int, path: Path, *, waits: bool = False) -> None:
     """Lock an open file until it is closed.
 
-    Raises `BlockingIOError` if another process has it and this one doesn't wait, and `HomeError` if
-    nobody could lock it.
+    Raises `BlockingIOError` if another process holds the lock and `blocking` is false, and
+    `HomeError` if the file cannot be locked at all.
     """
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB))
@@ -107,7 +107,7 @@ def lock_file(descriptor: int, path: Path, *, waits: bool = False) -> None:
 
 
 def _acquire(path: Path, deadline_s: float, notify: Callable[[str], None]) -> int:
-    told = False
+    has_notified = False
     while True:
         descriptor = _open(path)
         try:
@@ -122,15 +122,17 @@ def _acquire(path: Path, deadline_s: float, notify: Callable[[str], None]) -> in
         except BlockingIOError as error:
             os.close(descriptor)
             holder = read_holder(path)
-            who = str(holder) if holder else "another process"
+            holder_name = str(holder) if holder else "another process"
             if time.monotonic() >= deadline_s:
                 raise LockedError(
-                    f"cluster {path.parent.name!r} is locked by {who}",
+                    f"cluster {path.parent.name!r} is locked by {holder_name}",
                     hint="wait for that process to finish, then try again",
                 ) from error
-            if not told:
-                notify(f"waiting for {who} to release the lock on cluster {path.parent.name!r}")
-                told = True
+            if not has_notified:
+                notify(
+                    f"waiting for {holder_name} to release the lock on cluster {path.parent.name!r}"
+                )
+                has_notified = True
         time.sleep(_POLL_S)
 
 
@@ -155,12 +157,12 @@ def _is_still_at(descriptor: int, path: Path) -> bool:
 def _write_holder(descriptor: int, command: str) -> None:
     holder = LockHolder(os.getpid(), command, time.time_ns() // 1_000_000)
     os.ftruncate(descriptor, 0)
-    with suppress(OSError):  # who holds it is good to know; on a full disk it stays unsaid
+    with suppress(OSError):  # the record is informational, so a full disk is not an error
         os.pwrite(descriptor, msgspec.json.encode(holder), 0)
 
 
 def read_holder(path: Path) -> LockHolder | None:
-    """Who the lock file names; None if it is empty, unreadable or not there."""
+    """Return the holder named in the lock file, or None if it is empty, unreadable or missing."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=LockHolder)
     except (OSError, *UNREADABLE):
@@ -168,7 +170,7 @@ def read_holder(path: Path) -> LockHolder | None:
 
 
 def is_held(path: Path) -> bool:
-    """True while some process holds the lock. Raises `HomeError` if nobody could lock it."""
+    """Return True if any process holds the lock. Raises `HomeError` if locking is unsupported."""
     try:
         descriptor = os.open(path, os.O_RDWR)
     except OSError:

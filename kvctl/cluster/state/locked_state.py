@@ -1,8 +1,8 @@
-"""What is written down of a cluster, for the command that holds its lock.
+"""A cluster's configuration and run state, for the command that holds its lock.
 
-The lock is held for as long as a `HeldState` is used, so configuration and run state change only
-through it. Every change of the run state is written before the next step, so that a
-command that dies half-way leaves a registry that is right about what was done so far.
+The lock is held while a `LockedState` is in use, so all changes go through that object. Each change
+to the run state is written before the next step. If a command dies partway through, the registry
+therefore reflects what it had done so far.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _ASK_S = 0.5
 
 
 class HeldState:
-    """Configuration and run state of one cluster, exclusively."""
+    """Exclusive access to the configuration and run state of one cluster."""
 
     def __init__(
         self,
@@ -51,12 +51,12 @@ class HeldState:
         self._registry = Registry(directory.home)
         self.run = self._registry.read(directory.name).of(config.cluster_id)
         self.snapshots: Snapshots = {}
-        """What nodes said when they were last asked."""
+        """The status snapshots from the most recent query."""
 
     def save(self, config: ClusterConfig) -> None:
-        """Replace the configuration, durably, which may shut out earlier versions for good.
+        """Save a configuration durably, which may permanently lock out earlier kvctl releases.
 
-        Raises `ConfigError` if it makes no sense: no command could open the cluster with it.
+        Raises `ConfigError` for an invalid configuration, which no command would be able to load.
         """
         config.validate()
         if self.directory.is_of_earlier_layout():
@@ -68,52 +68,55 @@ class HeldState:
         self.config = self.directory.save(config)
 
     def chosen(self, wanted: Sequence[str]) -> tuple[str, ...]:
-        """The nodes that these words name. Raises as `chosen_nodes`."""
+        """Return the nodes that the selectors match. See `node_selectors.select_nodes`."""
         return chosen_nodes(self.config, wanted)
 
     def processes(self, names: Iterable[str] | None = None) -> dict[str, ProcessIdentity]:
-        """The living processes of the named nodes (default: all)."""
+        """Return the live processes of the named nodes (default: all)."""
         named = self.config.names if names is None else names
         return locate(self.directory, self.run, named, search=self._found_here)
 
     @cached_property
     def found(self) -> list[FoundNode]:
-        """All node processes of the machine. One look is enough: until the lock is released, nobody
-        else starts nodes of this cluster."""
+        """All node processes on this host.
+
+        One scan is enough, because no other command can start this cluster's nodes until the lock
+        is released.
+        """
         return find_nodes()
 
     def _found_here(self) -> list[FoundNode]:
-        here = (one for one in self.found if one.directory == self.directory.path)
-        return [one for one in here if state_of(one.identity) is not ProcessState.GONE]
+        in_directory = (node for node in self.found if node.directory == self.directory.path)
+        return [node for node in in_directory if state_of(node.identity) is not ProcessState.GONE]
 
     def remember(self, changed: Mapping[str, NodeRun]) -> None:
-        """Replace what is remembered of some nodes, durably."""
+        """Durably replace the run state of the given nodes."""
         self.remember_cluster(self.run.with_nodes(changed))
 
     def remember_cluster(self, run: ClusterRun) -> None:
-        """Replace all that is remembered of the cluster, durably, except its faults.
+        """Durably replace the cluster's run state, except for its faults.
 
-        Those have a lock of their own, so that `heal` need not wait for a command that is waiting
-        for nodes which cannot see each other.
+        Faults have their own lock, so that `heal` does not block on a command that is waiting for
+        partitioned nodes.
         """
 
-        def keep_faults(known: ClusterRun) -> ClusterRun:
-            if known.cluster_id != run.cluster_id:
+        def keep_faults(stored: ClusterRun) -> ClusterRun:
+            if stored.cluster_id != run.cluster_id:
                 return run
-            return replace(run, faults=known.faults, faults_made=known.faults_made)
+            return replace(run, faults=stored.faults, faults_made=stored.faults_made)
 
         self.run = self._registry.update(self.directory.name, keep_faults)
 
     def remember_of(self, names: Iterable[str], **changes: Any) -> None:
-        """Replace some fields of what is remembered of these nodes."""
+        """Update some fields in the run state of the given nodes."""
         self.remember({name: replace(self.run.node(name), **changes) for name in names})
 
     def remember_wanted(self, names: Iterable[str], wanted: str) -> None:
-        """Note what was asked for, and that what was deferred for these nodes is off."""
+        """Record whether the nodes should be running, and cancel their scheduled actions."""
         self.remember_of(names, wanted=wanted, deferred=None)
 
     def remember_gone(self, names: Iterable[str]) -> None:
-        """Note that nodes have no process, and are not to be looked for."""
+        """Clear the recorded processes of the given nodes."""
         self.remember_of(names, pid=0, started_s=0.0, nonce="")
 
     def remember_snapshots(self, snapshots: Snapshots) -> None:
@@ -121,17 +124,17 @@ class HeldState:
         self.snapshots = snapshots
         changed = {}
         for name, snapshot in snapshots.items():
-            known = self.run.node(name)
+            node_run = self.run.node(name)
             changed[name] = replace(
-                known,
-                generation=max(known.generation, snapshot.generation),
-                actor_epoch=max(known.actor_epoch, snapshot.actor_epoch),
+                node_run,
+                generation=max(node_run.generation, snapshot.generation),
+                actor_epoch=max(node_run.actor_epoch, snapshot.actor_epoch),
                 ring_epoch=snapshot.ring_epoch,
             )
         self.remember(changed)
 
     def ask_running(self, names: Iterable[str] | None = None) -> Snapshots:
-        """The snapshots of those of the named nodes that run and answer; none without a key."""
+        """Return the snapshots of the named nodes that respond, or none if connecting fails."""
         running = running_among(self.processes(names))
         if not running:
             return {}
@@ -139,12 +142,15 @@ class HeldState:
             with AdminConnections(self.config, self.directory.keys) as connections:
                 return connections.ask_status(running, timeout_s=_ASK_S)
         except (ConfigError, OpenFilesError):
-            return {}  # nodes are stopped and killed by signals, for which nothing is needed
+            return {}  # stopping and killing use signals, so they work without a connection
 
 
 @contextmanager
 def hold(directory: ClusterDirectory, caller: Caller) -> Iterator[HeldState]:
-    """Lock an existing cluster. Raises `ClusterNotFoundError`, `LockedError`."""
-    directory.load()  # before the lock, so that a missing cluster leaves no lock file behind
+    """Lock an existing cluster and yield its state.
+
+    Raises `ClusterNotFoundError` or `LockedError`.
+    """
+    directory.load()  # fail first, so that a missing cluster gets no lock file
     with caller.lock(directory.lock_path):
         yield HeldState(directory, directory.load(), caller)

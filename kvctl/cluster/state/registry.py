@@ -1,23 +1,23 @@
-"""What kvctl remembers of its clusters between two commands: the registry.
+"""The registry, which stores the run state of all clusters between commands.
 
-There is one document for each cluster: which nodes should run, as which process, and the highest
-generation and actor epoch seen of each. All of it can be rebuilt by `doctor --fix`: pids and nonces
-are on the command lines of the running processes, generations in the nodes' directories. After
-that, a node that is down counts as stopped, and an ephemeral cluster is kept.
+Each cluster has one document. It records which nodes should be running, their processes, and the
+highest generation and actor epoch seen for each node. `doctor --fix` can rebuild all of it from the
+command lines of running processes (pids and nonces) and from the node directories (generations).
+After a rebuild, a node that is down counts as stopped, and an ephemeral cluster becomes persistent.
 
-Why sqlitedict here, and not for the nodes' data. Measured per row: the standard library's sqlite3
-takes 13.9 µs to write in batches of 64 and 4.3 µs to read, sqlitedict 26.9 µs and 45.8 µs.
-sqlitedict also sets `synchronous=OFF`, on which no acknowledged write may depend, and pickles by
-default, which runs whatever a tampered file says. None of that matters for a dozen small documents
-that can be rebuilt. There a dictionary in a file, with a JSON encoder in the place of pickle, is
-the plainest way.
+The registry uses sqlitedict, but the nodes' storage does not. Per row, the standard library's
+sqlite3 takes 13.9 µs to write in batches of 64 and 4.3 µs to read, against 26.9 µs and 45.8 µs for
+sqlitedict. sqlitedict also sets `synchronous=OFF`, which is unsafe for acknowledged writes, and
+uses pickle by default, which executes code from a tampered file. Speed and durability do not matter
+for a dozen small documents that can be rebuilt, so a file-backed dictionary with a JSON encoder is
+the simplest choice here.
 
-If a commit fails, sqlitedict's worker thread dies and its caller waits for ever. So each access
-holds a file lock for a few milliseconds, which keeps transactions apart, and the file is checked
-before sqlitedict opens it.
+If a commit fails, sqlitedict's worker thread dies and its caller hangs. Each access therefore holds
+a file lock for a few milliseconds to serialize transactions, and the file is checked before
+sqlitedict opens it.
 
-The rollback journal is kept between transactions (`journal_mode=PERSIST`). So a transaction needs
-no new space, and nodes can be stopped and wiped on a full disk.
+The rollback journal is kept between transactions (`journal_mode=PERSIST`). A transaction then needs
+no new disk space, so nodes can be stopped and wiped on a full disk.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _TABLE = "run_state"
 RUNNING = "running"
 STOPPED = "stopped"
 
-# Its errors reach us as exceptions; its log lines, stacks and all, would only repeat them.
+# sqlitedict's errors arrive as exceptions, so its log messages and tracebacks are redundant.
 logging.getLogger("sqlitedict").setLevel(logging.CRITICAL + 1)
 
 
@@ -55,30 +55,33 @@ class RegistryError(HomeError):
 
 
 class DeferredAction(msgspec.Struct, frozen=True):
-    """Something a detached process will do later, unless another command comes first."""
+    """An action that a detached process will run later, unless another command cancels it."""
 
     id: str
     action: str
-    """`start`, `resume` or `down`."""
+    """One of `start`, `resume` or `down`."""
     due_ms: int
-    """Wall-clock milliseconds."""
+    """The wall-clock time at which the action is due."""
 
 
 class NodeRun(msgspec.Struct, frozen=True):
-    """What is remembered of one node."""
+    """The run state of one node."""
 
     wanted: str = STOPPED
-    """`running` or `stopped`: what the last command asked for."""
+    """The desired state that the last command set: `running` or `stopped`."""
     pid: int = 0
     started_s: float = 0.0
     nonce: str = ""
     generation: int = 0
-    """Highest ever seen. A node that starts with less on its disk has an old disk."""
+    """The highest generation seen. A node that starts with a lower one has a stale disk."""
     actor_epoch: int = 0
-    """Highest ever seen; see `kvctl_node.membership.identity`."""
+    """The highest actor epoch seen. See `kvctl_node.membership.identity`."""
     deferred: DeferredAction | None = None
     given_up: bool = False
-    """It was to be declared lost. So nobody waits for its data, even if it is started again."""
+    """Whether force-removal was requested. If so, no change waits for the node's data.
+
+    This remains true even if the node is started again.
+    """
     ring_epoch: int = 0
     """Ring epoch that the node last reported, or 0 if it has not reported one."""
     proposed_epoch: int = 0
@@ -86,37 +89,40 @@ class NodeRun(msgspec.Struct, frozen=True):
 
     @property
     def identity(self) -> ProcessIdentity | None:
-        """The process it was last started as."""
+        """The process that was last started for the node, or None if none is recorded."""
         return ProcessIdentity(self.pid, self.started_s, self.nonce) if self.pid else None
 
 
 class ClusterRun(msgspec.Struct, frozen=True):
-    """What is remembered of one cluster. Immutable: the functions below make changed copies."""
+    """The run state of one cluster. It is immutable, so methods return modified copies."""
 
     cluster_id: str = ""
     ephemeral: bool = False
     expiry: DeferredAction | None = None
     nodes: Mapping[str, NodeRun] = {}
     faults: Mapping[str, LinksMeant] = {}
-    """Injected faults by id, as they were asked for; what is in force is what the nodes say."""
+    """The selectors of injected faults, by ID. Only the nodes know which are still active."""
     faults_made: int = 0
-    """How many there ever were: ids are not given out twice."""
+    """The number of faults ever injected, which keeps IDs unique."""
 
     def node(self, name: str) -> NodeRun:
-        """What is remembered of a node; a blank memory if nothing is."""
+        """Return a node's run state, or an empty one if none is recorded."""
         return self.nodes.get(name, NodeRun())
 
     def of(self, cluster_id: str) -> ClusterRun:
-        """This, or a blank memory if it is of another cluster that had the name before."""
+        """Return this state, or an empty one if `cluster_id` differs (the name was reused)."""
         return self if self.cluster_id == cluster_id else ClusterRun(cluster_id=cluster_id)
 
     def with_nodes(self, changed: Mapping[str, NodeRun]) -> ClusterRun:
-        """A copy in which these nodes are replaced or added."""
+        """Return a copy in which the given nodes are replaced or added."""
         return msgspec.structs.replace(self, nodes={**self.nodes, **changed})
 
     def of_a_copy(self, cluster_id: str) -> ClusterRun:
-        """What holds of a copy of this cluster that has an id of its own now: how far its disks had
-        come, and what was broken; its processes are the other's."""
+        """Return the run state for an adopted copy of this cluster with a new ID.
+
+        The copy keeps the nodes' generations and epochs and the faults, but not the processes,
+        which belong to the original.
+        """
         nodes = {
             name: NodeRun(
                 generation=node.generation,
@@ -137,18 +143,18 @@ class Registry:
         self.path = home / REGISTRY_NAME
 
     def read(self, cluster: str) -> ClusterRun:
-        """What is remembered of a cluster; a blank memory if nothing is. Raises `RegistryError`."""
+        """Return a cluster's run state, or an empty one if it has none. Raises `RegistryError`."""
         return self.read_all().get(cluster, ClusterRun())
 
     def read_all(self) -> dict[str, ClusterRun]:
-        """Everything, by cluster name. Raises `RegistryError`."""
+        """Return the run state of every cluster by name. Raises `RegistryError`."""
         if not self.path.exists():
             return {}
         with self._opened() as table:
             return {str(name): run for name, run in table.items()}
 
     def update(self, cluster: str, change: Callable[[ClusterRun], ClusterRun]) -> ClusterRun:
-        """Replace what is remembered by a changed copy, in one step. Raises `RegistryError`."""
+        """Apply `change` to a cluster's run state atomically. Raises `RegistryError`."""
         with self._opened() as table:
             changed = change(table.get(cluster, ClusterRun()))
             table[cluster] = changed
@@ -160,14 +166,14 @@ class Registry:
         return changed
 
     def forget(self, cluster: str) -> None:
-        """Remember nothing of a cluster. Raises `RegistryError`."""
+        """Delete a cluster's run state. Raises `RegistryError`."""
         if not self.path.exists():
             return
         with self._opened() as table:
             table.pop(cluster, None)
 
     def set_aside(self) -> None:
-        """Move an unreadable registry out of the way, keeping it for whoever wants to look."""
+        """Rename an unreadable registry file, keeping it for inspection."""
         self.path.replace(self.path.with_suffix(".unreadable"))
 
     @contextmanager
@@ -190,20 +196,20 @@ class Registry:
                 raise self._unusable(error) from error
 
     def _unusable(self, error: Exception) -> RegistryError:
-        rebuild = "run `kvctl doctor --fix` to rebuild the registry from the cluster directories"
+        hint = "run `kvctl doctor --fix` to rebuild the registry from the cluster directories"
         if isinstance(error, msgspec.ValidationError):
             return RegistryError(
                 f"registry {self.path} is corrupt or was written by a kvctl release other than "
                 f"{VERSION}",
-                hint=f"use the newest kvctl release that has used this directory, or {rebuild}",
+                hint=f"use the newest kvctl release that has used this directory, or {hint}",
             )
         if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
-            rebuild = "free some disk space, then try again"
-        return RegistryError(f"cannot use registry {self.path}: {error}", hint=rebuild)
+            hint = "free some disk space, then try again"
+        return RegistryError(f"cannot use registry {self.path}: {error}", hint=hint)
 
 
 def _check_database(path: Path) -> None:
-    """Raises `sqlite3.Error` if the file is no database; a missing one is made, mode 0600."""
+    """Raise `sqlite3.Error` if the file is not a database. Create it with mode 0600 if missing."""
     os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
     connection = sqlite3.connect(path)
     try:
@@ -214,7 +220,7 @@ def _check_database(path: Path) -> None:
 
 @contextmanager
 def _exclusively(path: Path) -> Iterator[None]:
-    """Raises `RegistryError` or `HomeError` if there can be no lock."""
+    """Hold a lock on `path`. Raises `RegistryError` or `HomeError` if it cannot be locked."""
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
