@@ -1,9 +1,9 @@
-"""Autoscaling adds a server when the load stays high, and removes one when it stays low.
+"""The autoscaler, which adds a node under sustained high load and removes one under low load.
 
-* `law`      when to add or remove a server; pure, and tested over hours of virtual time
-* `sampler`  what each server did since the last sample, and what forbids a change now
-* `keeper`   the process that samples every few seconds and carries out the law's decisions
-* `state`    the keeper's last result: for people, and for the next keeper
+* `policy`: decides when to scale. It is pure, and tested over hours of simulated time.
+* `sampler`: measures the load on each node, and finds conditions that block scaling.
+* `daemon`: the processes that take a sample every few seconds and apply the decisions.
 
-`kvctl.cluster.membership` adds and removes the servers.
+`kvctl.cluster.state.autoscale` stores the latest decision, and `kvctl.cluster.membership` adds and
+removes the nodes.
 """

@@ -1,14 +1,14 @@
-"""The two processes of autoscaling: a worker that adds and removes servers, and its watcher.
+"""The autoscaler's two processes: a worker that adds and removes nodes, and its watcher.
 
-    watcher ──starts, and starts again──▶ worker: a sample every 5 s, a decision, a change
-       ▲                                    │
-       └──────────starts again──────────────┘   if the watcher was killed
+    watcher ──starts and restarts──▶ worker: samples every 5 s, decides, changes membership
+       ▲                               │
+       └───────────restarts────────────┘   if the watcher was killed
 
-Both end when autoscaling is switched off, or with `kvctl down`; `kvctl up` starts them again.
+Both exit when autoscaling is disabled. `kvctl down` stops them, and `kvctl up` starts them again.
 
-The worker writes its state to `autoscale.json`, for `kvctl autoscale status` and for the next
-worker. It lists the servers that autoscaling added, because only those may be removed. A node
-records each decision and each refusal as an event.
+The worker saves its state in `autoscale.json`, for `kvctl autoscale status` and for the next
+worker. The state lists the nodes that the autoscaler added, because it may remove only those. A
+node logs each scaling decision, including blocked ones, as an event.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ RESTART_S: Final = 1.0
 
 
 def run_keeper(role: str, cluster: ClusterManager) -> None:
-    """Run the watcher or the worker until autoscaling ends. `role`: `watcher` or `worker`."""
+    """Run as the `watcher` or the `worker`, according to `role`, until autoscaling is disabled."""
     if role == "worker":
         Worker(cluster).run()
     else:
@@ -48,7 +48,7 @@ def run_keeper(role: str, cluster: ClusterManager) -> None:
 
 
 def is_wanted(cluster: ClusterManager) -> bool:
-    """Whether autoscaling is on. That no node runs may be for a moment only."""
+    """Return True if autoscaling is enabled, even if no node is running at the moment."""
     try:
         return cluster.config.autoscale.enabled
     except StoreError:
@@ -56,7 +56,7 @@ def is_wanted(cluster: ClusterManager) -> bool:
 
 
 def watch(cluster: ClusterManager) -> None:
-    """Start the worker again whenever it ends."""
+    """Run the worker process, and restart it whenever it exits."""
     arguments = sys.argv[1:]
     arguments[arguments.index("watcher")] = "worker"
     while is_wanted(cluster):
@@ -66,18 +66,18 @@ def watch(cluster: ClusterManager) -> None:
 
 
 def busiest_center(config: ClusterConfig, servers: Sequence[ServerLoad]) -> str:
-    """The data center with the highest load; "" if the cluster has no data centers."""
-    centers = nodes_by_center(config)
+    """Return the data center with the highest load, or "" if the cluster has no data centers."""
+    dcs = nodes_by_center(config)
 
-    def load(center: str) -> float:
-        there = tuple(one for one in servers if one.name in centers[center])
-        return load_of(config.autoscale, there) if there else 0.0
+    def load(dc: str) -> float:
+        dc_loads = tuple(node for node in servers if node.name in dcs[dc])
+        return load_of(config.autoscale, dc_loads) if dc_loads else 0.0
 
-    return max(centers, key=load, default="")
+    return max(dcs, key=load, default="")
 
 
 class Worker:
-    """Takes samples, and carries out the decisions of the law."""
+    """The loop that samples the load and applies the policy's decisions."""
 
     def __init__(self, cluster: ClusterManager) -> None:
         self._cluster = cluster
@@ -87,26 +87,27 @@ class Worker:
         self._settings = self._cluster.config.autoscale
         self._law = AutoscaleLaw(self._settings)
         self._told: tuple[str, ...] = ()
-        """The reasons in the last event about a blocked change: one event for equal reasons."""
+        """The reasons last reported for a blocked change, used to suppress duplicate events."""
 
     def run(self) -> None:
-        """Take samples until autoscaling ends."""
+        """Sample the load until autoscaling is disabled or the watcher dies."""
         watcher = os.getppid()
         if self._directory.load().members_changed:
-            self._cluster.members.resume()  # the worker before was killed
+            self._cluster.members.resume()  # the previous worker may have been killed
         while is_wanted(self._cluster):
             if os.getppid() != watcher:
                 start_autoscaling(self._directory)
                 return
-            began_s = time.monotonic()
+            started_s = time.monotonic()
             self._look()
-            time.sleep(max(0.0, began_s + SAMPLE_S - time.monotonic()))
+            time.sleep(max(0.0, started_s + SAMPLE_S - time.monotonic()))
 
     def _look(self) -> None:
         config = self._directory.load()
         if config.autoscale != self._settings:
             self._settings, self._law = config.autoscale, AutoscaleLaw(config.autoscale)
-        # Who is gone is forgotten, also by the command that removed it: the name may be used again.
+        # Drop nodes that have left, because their names can be reused. The command that removes a
+        # node also updates this list, so reload it.
         added = read_state(self._directory).added
         self._remember_added([name for name in added if name in config.names])
         status = self._cluster.status()
@@ -122,26 +123,26 @@ class Worker:
             self._carry_out(decision, sample)
 
     def _carry_out(self, decision: Decision, sample: Sample) -> None:
-        """Begin a change. Later samples show its progress."""
+        """Start a membership change without waiting for it; later samples track its progress."""
         members = self._cluster.members
         if decision.action == OUT:
-            wanted = joining(members.config, dc=busiest_center(members.config, sample.servers))
-            # Before the change: a server missing from this list would never be removed.
-            self._remember_added((*self._state.added, wanted.joining[0].name))
+            change = joining(members.config, dc=busiest_center(members.config, sample.servers))
+            # Record the node first, because a node missing from this list would never be removed.
+            self._remember_added((*self._state.added, change.joining[0].name))
         else:
-            wanted = leaving(members.config, [sample.removable])
+            change = leaving(members.config, [sample.removable])
         self._keep(decision)
         try:
-            members.begin(wanted)
+            members.begin(change)
         except StoreError as error:
             self._keep(decision._replace(action=STAY, blocked=(error.message,)))
             return
-        members.leave_going(wanted)
+        members.leave_going(change)
 
     def _tell(self, nodes: NodeCommands, decision: Decision, servers: int) -> None:
-        """Have a node record a change, or a blocked one if the reasons are new."""
-        # Figures that change with every sample are in parentheses, and do not make a reason new.
-        reasons = tuple(one.partition(" (")[0] for one in decision.blocked)
+        """Have a node log the decision if it is a change, or is blocked for new reasons."""
+        # Ignore the numbers in parentheses, which change with every sample.
+        reasons = tuple(reason.partition(" (")[0] for reason in decision.blocked)
         if decision.action == STAY and reasons == self._told:
             return
         self._told = reasons

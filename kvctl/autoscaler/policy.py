@@ -1,25 +1,26 @@
-"""The control law of autoscaling: it decides from samples of the load whether to add a server,
-remove one, or do neither.
+"""The autoscaling policy, which decides from load samples whether to add or remove a node.
 
-It depends on the samples alone, which also contain the time. It changes one server at a time:
+The policy depends only on the samples, which carry their own timestamps. It changes one node at a
+time:
 
-    out   the load was above `high` for 6 windows of 10 s in a row
-    in    the load was below `low` for 30 windows, and the remaining servers would stay below
-          `AFTER_IN_MAX`
+    out   the load was above `high` for 6 consecutive windows of 10 s
+    in    the load was below `low` for 30 windows, and the load on the remaining nodes would stay
+          below `LOAD_AFTER_SCALE_IN_MAX`
 
-**Why it does not flap.** The load is smoothed. After a change, the law waits until the change is
-complete and `COOLDOWN_S` have passed. Smoothing starts again, because the old figures were for
-another number of servers. When a server is removed, the load of the others stays below `high`:
-`AutoscaleConfig.validate` demands `low * (min + 1) / min < high`.
+**Flap prevention.** The load is smoothed. After a change, the policy waits until the change is
+complete and `COOLDOWN_S` has passed. Smoothing then restarts, because the earlier samples were for
+a different number of nodes. Removing a node keeps the load on the others below `high`, because
+`AutoscaleConfig.validate` requires `low * (min + 1) / min < high`.
 
-A load that rises and falls every few minutes would still add a server at each peak and remove it
-after each. So the law learns: if a server is needed again within `STANDS_S` of a removal, the next
-removal takes twice as many windows, up to `WINDOWS_IN_MAX`. Those that follow it take `WINDOWS_IN`.
-A removal that stood for longer ends this.
+A load that rises and falls every few minutes would still add a node at each peak and remove it
+afterward, so the policy backs off. If a node is needed again within `BACKOFF_RESET_S` of a removal,
+the next removal requires twice as many windows, up to `WINDOWS_IN_MAX`. Further consecutive
+removals require only `WINDOWS_IN`. A removal that lasts longer than `BACKOFF_RESET_S` resets the
+backoff.
 
-**Obstacles.** The law changes nothing while a node is down or hints are waiting, because moving
-partitions adds load. Meanwhile, no window counts as below `low`: clients that wait for a slow
-cluster send less, although they have as much to do.
+**Obstacles.** The policy makes no change while a node is down or hints are pending, because
+streaming adds load. During that time no window counts as below `low`: clients of a slow cluster
+send fewer requests even though their demand is unchanged.
 """
 
 from __future__ import annotations
@@ -38,65 +39,65 @@ STANDS_S: Final = 3600.0
 AFTER_IN_MAX: Final = 0.65
 COOLDOWN_S: Final = 120.0
 STALE_S: Final = 15.0
-"""Smoothing starts again after a longer time without a sample."""
+"""The longest gap between samples before smoothing restarts."""
 CPU_FULL: Final = 0.8
-"""Share of a core that a server can use before its clients wait."""
+"""The fraction of a core that a node can use before requests start to queue."""
 
 OUT, IN, STAY = "out", "in", "stay"
 
 
 class ServerLoad(NamedTuple):
-    """The load of one server since the previous sample."""
+    """The load on one node since the previous sample."""
 
     name: str
     capacity: float
     ops_per_s: float = 0.0
     cpu: float = 0.0
-    """Share of a core."""
+    """CPU usage as a fraction of one core."""
     disk_bytes: int = 0
 
 
 class Sample(NamedTuple):
-    """The cluster at one moment."""
+    """The cluster's load and condition at one point in time."""
 
     at_s: float
-    """Monotonic."""
+    """The time of the sample, on the monotonic clock."""
     servers: tuple[ServerLoad, ...]
     removable: str = ""
-    """The server to remove: the last one that autoscaling added; "" if there is none."""
+    """The node that the autoscaler added most recently and would remove next, or "" if none."""
     moving: bool = False
-    """Whether members are changing, or nodes still hold copies that they do not own."""
+    """Whether membership is changing, or nodes still hold records for ranges they do not own."""
     obstacles: tuple[str, ...] = ()
-    """Why nothing may be changed now: clauses for people."""
+    """Human-readable reasons that the cluster must not be scaled at the moment."""
 
 
 class Decision(NamedTuple):
-    """What to do now, and why."""
+    """A scaling decision and the reason for it."""
 
     action: str
-    """`out`, `in` or `stay`."""
+    """One of `out`, `in` or `stay`."""
     load: float
-    """Smoothed; 1 is full capacity."""
+    """The smoothed load, where 1 is full capacity."""
     why: str
     blocked: tuple[str, ...] = ()
-    """Why a change that the load requires is not made."""
+    """The reasons that a change is not made although the load calls for it."""
 
 
 def load_of(config: AutoscaleConfig, servers: tuple[ServerLoad, ...]) -> float:
-    """The load of the cluster: the mean over its servers, weighted by capacity; 1 is full."""
-    total = sum(one.capacity for one in servers)
-    return sum(one.capacity * _load_of_one(config, one) for one in servers) / total
+    """Return the capacity-weighted mean load of the nodes, where 1 is full capacity."""
+    total = sum(node.capacity for node in servers)
+    return sum(node.capacity * _load_of_one(config, node) for node in servers) / total
 
 
 def _load_of_one(config: AutoscaleConfig, server: ServerLoad) -> float:
-    """The load of the busiest resource."""
+    """Return the utilization of the node's busiest resource: requests, CPU or disk."""
     ops = server.ops_per_s / (config.ops_per_s * server.capacity)
     disk = server.disk_bytes / config.disk_bytes if config.disk_bytes else 0.0
     return max(ops, server.cpu / CPU_FULL, disk)
 
 
 class AutoscaleLaw:
-    """Smooths the load. Call `decide` with every sample."""
+    """The smoothed load and the scaling history. Call `decide` with every sample."""
 
     def __init__(self, config: AutoscaleConfig) -> None:
         self._config = config
@@ -104,16 +105,16 @@ class AutoscaleLaw:
         self._load = 0.0
         self._window_ends_s = 0.0
         self._high = self._low = 0
-        """Windows above `high`, and below `low`, since the last one that was not."""
+        """The number of consecutive windows above `high` and below `low`."""
         self._windows_in = WINDOWS_IN
-        """How many windows below `low` the first removal after an addition takes."""
+        """The number of low windows required for the first removal after an addition."""
         self._removed_s: float | None = None
-        """When a server was removed; None if one was added since."""
+        """The time of the last removal, or None if a node has been added since."""
         self._rests_since_s: float | None = None
-        """When the last change was complete; None before the first one."""
+        """The time at which the last change completed, or None if there has been no change."""
 
     def decide(self, sample: Sample) -> Decision:
-        """Add a sample, and decide."""
+        """Record a sample, and return the resulting decision."""
         if sample.moving:
             self._begin_anew()
             self._rests_since_s = sample.at_s
@@ -138,10 +139,10 @@ class AutoscaleLaw:
         return Decision(action, self._load, why)
 
     def _learn(self, action: str, at_s: float) -> None:
-        """Be slower to remove a server after a removal that is taken back."""
+        """Delay the next removal if the previous one had to be reversed soon afterward."""
         if action == OUT and self._removed_s is not None:
-            stood = at_s - self._removed_s > STANDS_S
-            self._windows_in = WINDOWS_IN if stood else min(2 * self._windows_in, WINDOWS_IN_MAX)
+            lasted = at_s - self._removed_s > STANDS_S
+            self._windows_in = WINDOWS_IN if lasted else min(2 * self._windows_in, WINDOWS_IN_MAX)
         self._removed_s = at_s if action == IN else None
 
     def _begin_anew(self) -> None:
@@ -149,13 +150,13 @@ class AutoscaleLaw:
         self._high = self._low = 0
 
     def _smooth(self, sample: Sample) -> None:
-        """Update the exponential mean; at the end of a window, compare it with the thresholds."""
-        load, before_s = load_of(self._config, sample.servers), self._before_s
-        if before_s is None or sample.at_s - before_s > STALE_S:
+        """Update the moving average, and compare it with the thresholds at the end of a window."""
+        load, previous_s = load_of(self._config, sample.servers), self._before_s
+        if previous_s is None or sample.at_s - previous_s > STALE_S:
             self._begin_anew()
             self._load, self._window_ends_s = load, sample.at_s + WINDOW_S
         else:
-            weight = 1 - 0.5 ** ((sample.at_s - before_s) / HALF_LIFE_S)
+            weight = 1 - 0.5 ** ((sample.at_s - previous_s) / HALF_LIFE_S)
             self._load += weight * (load - self._load)
         self._before_s = sample.at_s
         if sample.at_s >= self._window_ends_s:
@@ -167,7 +168,7 @@ class AutoscaleLaw:
                 self._low += 1
 
     def _wish(self) -> tuple[str, str]:
-        """The action that the load alone requires, and why."""
+        """Return the action that the load alone calls for, and the reason."""
         percent = f"{self._load:.0%}"
         if self._high >= WINDOWS_OUT:
             seconds = self._high * WINDOW_S
@@ -192,9 +193,9 @@ class AutoscaleLaw:
             return (f"the cluster is at its minimum size ({counted(count, 'node')})",)
         if not sample.removable:
             return ("the autoscaler only removes nodes that it added, and there are none",)
-        total = sum(one.capacity for one in sample.servers)
-        goes = sum(one.capacity for one in sample.servers if one.name == sample.removable)
-        after = self._load * total / (total - goes)
+        total = sum(node.capacity for node in sample.servers)
+        removed = sum(node.capacity for node in sample.servers if node.name == sample.removable)
+        after = self._load * total / (total - removed)
         if after >= AFTER_IN_MAX:
             return (f"removing {sample.removable} would raise the load too much (to {after:.0%})",)
         return ()

@@ -1,4 +1,4 @@
-"""Samples for the law: the load of every server, and the obstacles to a change."""
+"""Load sampling for the autoscaler: the load on each node, and conditions that block scaling."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import NodeSnapshot
 
 HOST_BUSY: Final = 90.0
-"""Use of the machine's processors, in percent, from which one more server would not help."""
+"""The host CPU usage, in percent, at which adding a node would not help."""
 
 
 class Totals(NamedTuple):
-    """The counters of a process at one time."""
+    """The cumulative counters of a node process at one point in time."""
 
     at_s: float
     nonce: str
@@ -27,11 +27,11 @@ class Totals(NamedTuple):
 
 
 class Sampler:
-    """Turns counters into rates."""
+    """A converter from the nodes' cumulative counters to load samples."""
 
     def __init__(self) -> None:
         self._before: dict[str, Totals] = {}
-        psutil.cpu_times_percent()  # the first call has nothing to compare with
+        psutil.cpu_times_percent()  # the first call only sets the baseline
 
     def take(
         self,
@@ -40,44 +40,45 @@ class Sampler:
         added: tuple[str, ...],
         now_s: float,
     ) -> Sample:
-        """A sample of the cluster. `added`: servers that autoscaling added, oldest first.
+        """Return a sample. `added` lists the nodes that the autoscaler added, oldest first.
 
-        The first sample has no servers: there are no rates yet, and zero would look like quiet.
+        The first sample contains no nodes: rates need two readings, and zero would look like an
+        idle cluster.
         """
         names = {node.id for node in status.nodes}
-        ours = [name for name in added if name in names]
+        removable = [name for name in added if name in names]
         newest = newest_of(changes)
-        known = names if newest is None else newest.members  # all, while no node answers
+        known = names if newest is None else newest.members  # all nodes if none responds
         members = [node for node in status.nodes if node.id in known]
         is_first = not self._before
         loads = [self._load(node.id, node.capacity, node.snapshot, now_s) for node in members]
         return Sample(
             at_s=now_s,
             servers=() if is_first else tuple(loads),
-            removable=ours[-1] if ours else "",
-            moving=any(one.pending or not one.clean for one in changes.values()),
+            removable=removable[-1] if removable else "",
+            moving=any(response.pending or not response.clean for response in changes.values()),
             obstacles=tuple(_obstacles(status, changes)),
         )
 
     def _load(
         self, name: str, capacity: float, snapshot: NodeSnapshot | None, now_s: float
     ) -> ServerLoad:
-        """The load since the last sample; 0 if the server did not answer, or was restarted."""
+        """Return the load since the last sample, with zero rates for a silent or restarted node."""
         if snapshot is None:
             return ServerLoad(name, capacity)
         totals = Totals(
             now_s, snapshot.nonce, snapshot.transport.clients.messages_in, snapshot.cpu_s
         )
-        before, self._before[name] = self._before.get(name), totals
+        previous, self._before[name] = self._before.get(name), totals
         disk_bytes = snapshot.storage.sstable_bytes + snapshot.storage.memtable_bytes
-        if before is None or before.nonce != totals.nonce or before.at_s >= now_s:
+        if previous is None or previous.nonce != totals.nonce or previous.at_s >= now_s:
             return ServerLoad(name, capacity, disk_bytes=disk_bytes)
-        seconds = now_s - before.at_s
+        seconds = now_s - previous.at_s
         return ServerLoad(
             name,
             capacity,
-            (totals.requests - before.requests) / seconds,
-            (totals.cpu_s - before.cpu_s) / seconds,
+            (totals.requests - previous.requests) / seconds,
+            (totals.cpu_s - previous.cpu_s) / seconds,
             disk_bytes,
         )
 
@@ -98,7 +99,7 @@ def _obstacles(status: ClusterStatus, changes: Mapping[str, ChangesAnswer]) -> I
 
 
 def _busy_percent() -> float:
-    """Use of the processors, in percent, without work of low priority: it gives way to nodes."""
+    """Return the host's CPU usage in percent, excluding niced work, which yields to the nodes."""
     times = psutil.cpu_times_percent()
     free = sum(getattr(times, kind, 0.0) for kind in ("idle", "iowait", "nice"))
     return float(100.0 - free)
