@@ -1,4 +1,4 @@
-"""A pytest plugin: clusters as fixtures, and checks of them.
+"""A pytest plugin that provides clusters, clients and consistency checks as fixtures.
 
     def test_a_write_survives_the_loss_of_a_node(kvctl_cluster):
         client = kvctl_cluster.client()
@@ -6,7 +6,7 @@
         kvctl_cluster.kill("n1")
         assert client.get("k").value == b"v"
 
-    def test_many_small_things(kvctl_client):        # one cluster for all tests, as new each time
+    def test_put(kvctl_client):                      # a shared cluster, reset before each test
         kvctl_client.put("k", b"v")
 
     def test_my_application(kvctl_env):              # the environment points at the test cluster
@@ -15,11 +15,12 @@
     def test_no_addition_is_lost(kvctl_check):
         kvctl_check("set", faults="kill,partition", time="20s")
 
-`factories` makes fixtures like `kvctl_proc` and `kvctl_client` with other options, `checks` carries
-out what `kvctl_check` is asked for. When a test fails, `failure_report` adds what the nodes told,
-the faults, and what the clients asked last. `environment` implements `kvctl_env`.
+* `factories`: creates fixtures like `kvctl_proc` and `kvctl_client` with custom options.
+* `checks`: implements `kvctl_check`.
+* `environment`: implements `kvctl_env`.
+* `failure_report`: adds events, faults and recent requests to the report of a failed test.
 
-pytest loads every installed plugin in every project, so nothing else of kvctl is imported until a
+pytest loads every installed plugin in every project, so the rest of kvctl is not imported until a
 fixture is used.
 """
 
@@ -49,7 +50,7 @@ _ENV_CLUSTER = pytest.StashKey["Cluster"]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """The options of the shared cluster."""
+    """Register the plugin's command-line and ini options."""
     group = parser.getgroup("kvctl")
     for name, (_, help) in OPTIONS.items():
         group.addoption(f"--kvctl-{name}", metavar=name.upper(), help=help)
@@ -73,14 +74,14 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Before the fixtures of a test: its shared clusters are whole and empty."""
+    """Reset the test's shared clusters before any of its fixtures are set up."""
     item.config.stash[SHARED].begin_test(getattr(item, "fixturenames", ()))
 
 
 def pytest_fixture_setup(
     fixturedef: pytest.FixtureDef[Any], request: pytest.FixtureRequest
 ) -> None:
-    """A fixture may change the clusters of those that it uses."""
+    """Record that a fixture may modify the clusters that it depends on."""
     request.config.stash[SHARED].begin_fixture(request, fixturedef.argnames)
 
 
@@ -88,21 +89,24 @@ def pytest_fixture_setup(
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Tell of the clusters that a failed test used."""
+    """Add the state of the clusters that a failed test used to its report."""
     report = yield
     if report.failed and call.when == "call":
         running = item.config.stash[RUNNING]
         values = getattr(item, "funcargs", {})
         used: dict[Cluster, str] = {}
-        # The name that stays is the first: that of the cluster's own fixture, if the test has it.
+        # Iterate in reverse so that the first name wins. That is the cluster's own fixture, if the
+        # test uses it.
         for name in reversed(getattr(item, "fixturenames", ())):
             clusters = running.get(name, ())
-            own = [one for one in clusters if one is values.get(name)]  # others are called alike
+            own = [
+                candidate for candidate in clusters if candidate is values.get(name)
+            ]  # Fixtures in other modules can have the same name.
             used.update(dict.fromkeys(own or clusters, name))
         if _ENV_CLUSTER in item.stash:
             used.setdefault(item.stash[_ENV_CLUSTER], "kvctl_env")
         for cluster, name in used.items():
-            from kvctl.pytest_plugin.failure_report import report_sections  # noqa: PLC0415 - after a failure
+            from kvctl.pytest_plugin.failure_report import report_sections  # noqa: PLC0415 - loads the cluster code
 
             report.sections += report_sections(name, cluster, since_ms=int(call.start * 1000))
     return report
@@ -112,8 +116,9 @@ def pytest_runtest_makereport(
 def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[..., Cluster]]:
     """Return a function that starts a cluster, such as `factory(nodes=5, mode="strict")`.
 
-    The function takes the same arguments as `kvctl.Cluster` and returns once the cluster is ready.
-    Every cluster it starts is removed after the test.
+    The function takes the same arguments as `kvctl.Cluster`, and returns the `Cluster` once it is
+    ready. It raises the same errors as `Cluster.start_all`. Every temporary cluster that it starts
+    is removed after the test.
     """
     started: list[Cluster] = []
     request.config.stash[RUNNING]["kvctl_cluster_factory"] = started
@@ -129,16 +134,20 @@ def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[.
 
 @pytest.fixture
 def kvctl_cluster(kvctl_cluster_factory: Callable[..., Cluster]) -> Cluster:
-    """Start a dedicated three-node cluster for this test."""
+    """Start a dedicated three-node `kvctl.Cluster` for this test, and remove it afterward.
+
+    Use `kvctl_cluster_factory` for other options, or `kvctl_proc` for a faster, shared cluster.
+    """
     return kvctl_cluster_factory(nodes=3)
 
 
 @pytest.fixture
 def kvctl_env(request: pytest.FixtureRequest) -> Iterator[dict[str, str]]:
-    """Point KVCTL_HOME, KVCTL_CLUSTER and REDIS_URL at the test cluster, and return them.
+    """Point KVCTL_HOME, KVCTL_CLUSTER and REDIS_URL at the test cluster, and return them as a dict.
 
     For the duration of the test, `kvctl.connect()`, `kvctl` subprocesses and Redis clients that
-    read REDIS_URL reach the cluster that the test uses (by default, the shared cluster).
+    read REDIS_URL reach the cluster that the test uses (by default, the shared cluster). The
+    fixture starts the cluster's Redis gateway if necessary, and restores the variables afterward.
     """
     from kvctl.pytest_plugin.environment import export  # noqa: PLC0415 - loads the cluster code
 
@@ -179,12 +188,22 @@ def _cluster_fixture(request: pytest.FixtureRequest) -> str | None:
 def kvctl_check(tmp_path: Path, request: pytest.FixtureRequest) -> Callable[..., Verdict]:
     """Return a function that runs `kvctl check`, such as `kvctl_check("set", time="20s")`.
 
-    `faults` and `demand` accept the same values as `--faults` and `--demand`. Pass a running
-    `kvctl.Cluster` as `cluster`, or omit it to use a temporary cluster. Other keyword arguments set
-    fields of `kvctl.harness.options.Plan`.
+    The function returns the `Verdict`. If the verdict is not valid, it fails the test with a
+    summary instead. The run's files are saved under `tmp_path`, and their directory is recorded as
+    a test property in JUnit reports.
 
-    If the verdict is not valid, the test fails with a summary of it. The run's files are saved
-    under `tmp_path`, and their directory is recorded as a test property in JUnit reports.
+    Args:
+        workload: The name of a `kvctl check` workload. The default is `"register"`.
+        faults: Comma-separated fault kinds, as for `--faults`. The default is `"kill,partition"`.
+        time: How long to run the workload. The default is `"10s"`.
+        seed: The random seed for the workload and the fault schedule. The default is 0.
+        demand: Comma-separated guarantees to require, as for `--demand`.
+        cluster: A running `kvctl.Cluster` to check. The default is a temporary cluster.
+        **options: Other fields of the run's plan, which `kvctl.harness.options` defines.
+
+    Raises:
+        `InvalidRequestError`: An argument is invalid.
+        `KvctlError`: A node of `cluster` is stopped, or the files cannot be written.
     """
     from kvctl.pytest_plugin.checks import checking  # noqa: PLC0415 - loads all of `kvctl check`
 

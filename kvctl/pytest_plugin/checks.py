@@ -1,4 +1,4 @@
-"""What the fixture `kvctl_check` does: a whole `kvctl check` within a test."""
+"""The implementation of the `kvctl_check` fixture, which runs `kvctl check` inside a test."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def checking(folder: Path, properties: list[tuple[str, object]]) -> Callable[..., Verdict]:
-    """The function that a test calls. Its files are in `folder`, and `properties` say where."""
+    """Return the fixture's function, which saves each run and adds its path to `properties`."""
 
     def check(
         workload: str = "register",
@@ -30,8 +30,8 @@ def checking(folder: Path, properties: list[tuple[str, object]]) -> Callable[...
         **options: Any,
     ) -> Verdict:
         name = f"check-{workload}-{seed}"
-        places = (folder / (f"{name}-{number}" if number > 1 else name) for number in count(1))
-        out = next(place for place in places if not place.exists())
+        candidates = (folder / (f"{name}-{number}" if number > 1 else name) for number in count(1))
+        out = next(path for path in candidates if not path.exists())
         verdict = verdict_on(
             cluster,
             workload,
@@ -42,7 +42,7 @@ def checking(folder: Path, properties: list[tuple[str, object]]) -> Callable[...
             out=out,
             **options,
         )
-        # As `record_property` does it, which warns of the usual kind of JUnit reports.
+        # This is equivalent to `record_property`, which warns under the default JUnit format.
         properties.append(("kvctl_check", str(out)))
         if verdict.result is not Result.VALID:
             lines = [*summary_lines(verdict), f"saved the history in {out}"]

@@ -1,12 +1,12 @@
-"""Fixtures made to measure: a cluster that many tests share, and a client of it.
+"""Factories for custom fixtures: a cluster that many tests share, and a client for it.
 
     from kvctl.pytest_plugin import factories
 
     five_nodes = factories.kvctl_proc(nodes=5, mode="strict")
     five_nodes_client = factories.kvctl_client("five_nodes")
 
-What a factory is not told comes from the command line (`--kvctl-nodes 5`), then from the ini file
-(`kvctl_nodes = 5`), then from the defaults of `kvctl up`.
+Options that are not passed to the factory come from the command line (`--kvctl-nodes 5`), then the
+ini file (`kvctl_nodes = 5`), then the defaults of `kvctl.Cluster`.
 """
 
 from __future__ import annotations
@@ -34,31 +34,31 @@ OPTIONS: dict[str, tuple[type[int] | type[str], str]] = {
         "strict: only primary replicas do.",
     ),
 }
-"""Each is a `--kvctl-NAME` of the command line and a `kvctl_NAME` of the ini file."""
+"""The type and help text of each `--kvctl-NAME` option and `kvctl_NAME` ini setting."""
 
 RUNNING = pytest.StashKey[dict[str, list["Cluster"]]]()
-"""Name of a fixture → the clusters it keeps now; a failed test tells of those it uses."""
+"""Maps each fixture name to the clusters that the fixture currently provides."""
 
 
 class SharedClusters:
-    """Makes the shared clusters of a test as new, whichever fixture it has them from.
+    """A tracker that resets shared clusters between tests, whichever fixture provides them.
 
-    The fixture of a cluster lasts for the session, and cannot do it. It happens before the first
-    fixture of the test, because fixtures fill clusters and break them. What one of a wider scope
-    did (for a class, a module, the session) stays until that fixture ends.
+    A cluster fixture is session-scoped, so it cannot do the reset. The reset happens before the
+    test's first fixture, because fixtures may load data or inject faults. Changes made by a class-,
+    module- or session-scoped fixture are kept until that fixture is torn down.
     """
 
     def __init__(self, running: dict[str, list[Cluster]]) -> None:
-        """`running`: what `RUNNING` finds."""
+        """Track the clusters in `running`, the mapping that is stashed under `RUNNING`."""
         self._running = running
         self._new: list[Cluster] = []
-        """Made as new for this test, and no fixture had them since."""
+        """Clusters that were reset for this test and have not been passed to a fixture since."""
         self._kept: list[Cluster] = []
-        """Once for each fixture of a wider scope that has them."""
+        """Clusters that must not be reset, listed once per wider-scoped fixture that uses them."""
 
     def begin_test(self, fixtures: Sequence[str]) -> None:
-        """A test begins that uses these fixtures. Raises what `Cluster.reset` raises."""
-        self._new = [one for one in self._of(fixtures) if one not in self._kept]
+        """Reset the unpinned clusters of a test's fixtures. Raises as `Cluster.reset` does."""
+        self._new = [candidate for candidate in self._of(fixtures) if candidate not in self._kept]
         for cluster in self._new:
             cluster.reset()
 
@@ -69,23 +69,23 @@ class SharedClusters:
             self._new.append(cluster)
 
     def renew(self, cluster: Cluster) -> None:
-        """Make it as new for who has it now, unless it is. Raises what `Cluster.reset` raises."""
+        """Reset the cluster for a new user, unless it is fresh. Raises as `Cluster.reset` does."""
         if cluster in self._new:
             self._new.remove(cluster)
         else:
             cluster.reset()
 
     def begin_fixture(self, request: pytest.FixtureRequest, fixtures: Sequence[str]) -> None:
-        """A fixture is set up that uses these others, and may change their clusters."""
+        """Record that a fixture is being set up and may modify the clusters of `fixtures`."""
         clusters = self._of(fixtures)
-        self._new = [one for one in self._new if one not in clusters]
+        self._new = [fresh for fresh in self._new if fresh not in clusters]
         if request.scope != "function":
             for cluster in clusters:
                 self._kept.append(cluster)
                 request.addfinalizer(partial(self._kept.remove, cluster))
 
     def _of(self, fixtures: Sequence[str]) -> list[Cluster]:
-        return [one for name in fixtures for one in self._running.get(name, ())]
+        return [cluster for name in fixtures for cluster in self._running.get(name, ())]
 
 
 SHARED = pytest.StashKey[SharedClusters]()
@@ -98,54 +98,78 @@ or to None if the function provides the cluster itself."""
 def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Cluster]]:
     """Create a session fixture for a cluster that all tests share (one per pytest-xdist worker).
 
-    `options` are passed to `kvctl.Cluster`.
+    Args:
+        **options: Arguments for `kvctl.Cluster`. They override the `--kvctl-*` options and the
+            `kvctl_*` ini settings.
+
+    Returns:
+        A fixture that provides the running `Cluster`. Assign it to a module-level name in a test
+        module or in `conftest.py`.
     """
 
-    def keep_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-        """Return the session's shared cluster, which is reset before each test."""
+    def shared_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+        """Return the session's shared `kvctl.Cluster`, which is reset before each test.
+
+        The reset heals all faults, starts all nodes, restores the quorum settings and deletes all
+        keys. It is skipped while a wider-scoped fixture uses the cluster. Configure the cluster
+        with the `--kvctl-*` options or the `kvctl_*` ini settings.
+        """
         with kvctl.Cluster(**{**_configured(request.config), **options}) as cluster:
             name = request.fixturename
             assert name is not None
-            # Several modules may have a fixture of that name, each with a cluster of its own.
-            alike = request.config.stash[RUNNING].setdefault(name, [])
-            alike.append(cluster)
+            # Several modules may define a fixture with this name, each with its own cluster.
+            same_name = request.config.stash[RUNNING].setdefault(name, [])
+            same_name.append(cluster)
             yield cluster
-            alike.remove(cluster)
+            same_name.remove(cluster)
 
-    CLUSTER_FIXTURES[keep_cluster] = None
-    return pytest.fixture(scope="session")(keep_cluster)
+    CLUSTER_FIXTURES[shared_cluster] = None
+    return pytest.fixture(scope="session")(shared_cluster)
 
 
 def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[Client]]:
-    """Create a function-scoped fixture for a client of the cluster fixture named `proc`.
+    """Create a function-scoped fixture for a client of a shared cluster.
 
     The fixture first heals all faults, starts all nodes and deletes all keys.
+
+    Args:
+        proc: The name of a cluster fixture that `kvctl_proc` created.
+
+    Returns:
+        A fixture that provides a connected `Client`, and closes it after the test.
     """
 
-    def begin_afresh(request: pytest.FixtureRequest) -> Iterator[Client]:
-        """Return a client of the shared cluster, which is reset to a healthy, empty state."""
+    def fresh_client(request: pytest.FixtureRequest) -> Iterator[Client]:
+        """Return a `kvctl.Client` for the shared cluster, which is reset to a healthy, empty state.
+
+        The client is closed after the test.
+        """
         cluster: Cluster = request.getfixturevalue(proc)
         request.config.stash[SHARED].renew(cluster)
-        # A test that names only this fixture is not known to use the other.
+        # Register the cluster under this fixture's name too, because pytest does not know that this
+        # fixture depends on `proc`.
         running = request.config.stash[RUNNING]
         running[request.fixturename or proc] = [cluster]
         with cluster.client() as client:
             yield client
         del running[request.fixturename or proc]
 
-    CLUSTER_FIXTURES[begin_afresh] = proc
-    return pytest.fixture(begin_afresh)
+    CLUSTER_FIXTURES[fresh_client] = proc
+    return pytest.fixture(fresh_client)
 
 
 def _configured(config: pytest.Config) -> dict[str, int | str]:
-    """The options that the command line or the ini file set. Raises `pytest.UsageError`."""
-    found: dict[str, int | str] = {}
+    """Return the options set on the command line or in the ini file.
+
+    Raises `pytest.UsageError` if a value has the wrong type.
+    """
+    options: dict[str, int | str] = {}
     for name, (kind, _) in OPTIONS.items():
         text = config.getoption(f"kvctl_{name}") or config.getini(f"kvctl_{name}")
         if not text:
             continue
         try:
-            found[name] = kind(text)
+            options[name] = kind(text)
         except ValueError as error:
             raise pytest.UsageError(f"kvctl_{name} must be an integer, not {text!r}") from error
-    return found
+    return options

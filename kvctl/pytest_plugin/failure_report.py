@@ -1,7 +1,7 @@
-"""What a failed test adds to its report: the cluster as its test left it, in three sections.
+"""The report sections that describe a cluster's state after a test fails.
 
-They hold the events of the nodes since the test began, the nodes that do not serve, the faults in
-force with their hits, and the last requests of the clients with their answers.
+The three sections show the clients' last requests and responses, the nodes that are not up and the
+active faults with their hit counts, and the node events since the test started.
 """
 
 from __future__ import annotations
@@ -26,17 +26,25 @@ VALUE_CHARS_MAX = 40
 
 
 def report_sections(name: str, cluster: Cluster, *, since_ms: int) -> list[tuple[str, str]]:
-    """Title and text of each section; `name` is that of the fixture, `since_ms` wall-clock time."""
-    parts = {
-        "last requests": (told_request(one) for two in cluster.clients for one in two.remembered),
+    """Return the title and text of each section for the cluster of the fixture `name`.
+
+    `since_ms` is the wall-clock time at which the test started.
+    """
+    sections = {
+        "last requests": (
+            told_request(pending) for client in cluster.clients for pending in client.remembered
+        ),
         "faults": _faults(cluster),
         "events": _events(cluster, since_ms),
     }
-    return [(f"{name}: {what}", _text(lines)) for what, lines in parts.items()]
+    return [(f"{name}: {title}", _text(lines)) for title, lines in sections.items()]
 
 
 def _text(lines: Iterator[str]) -> str:
-    """The test may have removed its cluster, and an error here would end the whole session."""
+    """Join the lines, or describe the error that producing them raised.
+
+    The test may have removed its cluster, and an exception here would abort the pytest session.
+    """
     try:
         return "\n".join(lines) or "none"
     except StoreError as error:
@@ -44,8 +52,8 @@ def _text(lines: Iterator[str]) -> str:
 
 
 def _events(cluster: Cluster, since_ms: int) -> Iterator[str]:
-    told = events_told(cluster.directory, cluster.nodes)
-    recent = (event for event in told if event.at_ms >= since_ms)
+    events = events_told(cluster.directory, cluster.nodes)
+    recent = (event for event in events if event.at_ms >= since_ms)
     yield from map(format_event, deque(recent, maxlen=EVENTS_MAX))
 
 
@@ -55,18 +63,18 @@ def _faults(cluster: Cluster) -> Iterator[str]:
 
 
 def told_request(pending: Pending) -> str:
-    """`put user:1 'alice': acknowledged by n1, n2 (3 ms)`."""
+    """Format a request and its outcome: `put user:1 'alice': acknowledged by n1, n2 (3 ms)`."""
     request = pending.request
     key = printable(pending.key.decode())
-    words = type(request).__name__.removeprefix("Client").lower()
+    summary = type(request).__name__.removeprefix("Client").lower()
     if isinstance(request, ClientGet):
-        words = f"get {key}"
+        summary = f"get {key}"
     elif isinstance(request, ClientPut):
-        words = f"del {key}" if request.value is None else f"put {key} {_brief(request.value)}"
+        summary = f"del {key}" if request.value is None else f"put {key} {_brief(request.value)}"
     if not pending.done:
-        return f"{words}: no response yet"
+        return f"{summary}: no response yet"
     took_ms = (pending.finished_at - pending.started_at) * 1000
-    return f"{words}: {_answer(pending)} ({took_ms:.0f} ms)"
+    return f"{summary}: {_answer(pending)} ({took_ms:.0f} ms)"
 
 
 def _answer(pending: Pending) -> str:
@@ -76,7 +84,9 @@ def _answer(pending: Pending) -> str:
     if isinstance(result, PutResult):
         return f"acknowledged by {', '.join(result.acked)}"
     if isinstance(result, GetResult):
-        values = " and ".join("deleted" if one is None else _brief(one) for one in result.values)
+        values = " and ".join(
+            "deleted" if value is None else _brief(value) for value in result.values
+        )
         return f"{values or 'not found'}, from {', '.join(result.replied)}"
     return "done"
 
