@@ -1,17 +1,17 @@
-"""kvctl: run, see and break a leaderless, Dynamo-style key-value store on your own machine.
+"""Run, observe and break a leaderless, Dynamo-style key-value store on your own machine.
 
-    with kvctl.Cluster(nodes=3) as cluster:      # start, and remove afterwards
+    with kvctl.Cluster(nodes=3) as cluster:      # start a temporary cluster
         client = cluster.client()
 
-    client = kvctl.connect("default")            # a cluster that `kvctl up` started
-    kvctl.Cluster(name="default").kill("n2")     # whatever commands do to it
-    kvctl.Home().clusters()                      # all that there are
+    client = kvctl.connect("default")            # connect to a cluster that `kvctl up` started
+    kvctl.Cluster(name="default").kill("n2")     # manage that cluster as the CLI does
+    kvctl.Home().clusters()                      # list all clusters
 
-Each folder does one thing, and its `__init__` says how. `cli` has the commands and `dashboard` the
-screens; `client` talks to nodes, `cluster` starts and stops them. `.github/CONTRIBUTING.md` has the
-whole list.
+Each subpackage has an overview in its `__init__`. `cli` implements the commands, `dashboard` the
+terminal UI, `client` the requests to nodes, and `cluster` the management of node processes.
+`.github/CONTRIBUTING.md` lists all subpackages.
 
-The names below are loaded on first use (PEP 562), so that `import kvctl` stays quick.
+The public names are loaded on first use (PEP 562) to keep `import kvctl` fast.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ _MODULES = (
     "kvctl.cluster.home",
     "kvctl.api",
 )
-"""Where the names are looked for. Each module imports those before it anyway."""
+"""The modules to search for a public name, in order. Each one imports the earlier ones anyway."""
 
 __all__ = [
     "Client",
@@ -90,8 +90,8 @@ __all__ = [
 def __getattr__(name: str) -> Any:
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    home = next(module for module in map(import_module, _MODULES) if hasattr(module, name))
-    value = globals()[name] = getattr(home, name)
+    owner = next(module for module in map(import_module, _MODULES) if hasattr(module, name))
+    value = globals()[name] = getattr(owner, name)
     return value
 
 

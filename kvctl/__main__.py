@@ -1,4 +1,4 @@
-"""`kvctl` and `python -m kvctl`."""
+"""The entry point of `kvctl` and `python -m kvctl`."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ import signal
 import sys
 
 INTERRUPTED = 130
-"""The exit code; `kvctl.errors` has it too, but may not be imported yet when it is needed."""
+"""The exit code after Ctrl-C, duplicated here because `kvctl.errors` may not be imported yet."""
 _AGAIN_AFTER_S = 0.01
 
 
 def occupy_standard_streams() -> None:
-    """Give a standard stream that the caller closed a descriptor that refuses.
+    """Reserve the file descriptors of any standard streams that the parent process closed.
 
-    Otherwise the next file or socket would get its number, and output for stdout would be written
-    there. /dev/null is opened the wrong way round: to read it as stdin, or to write it as stdout,
-    fails. So a closed stream is not mistaken for empty input, or for output that was delivered.
+    Otherwise the next file or socket would reuse the descriptor and receive output meant for
+    stdout. /dev/null is opened in the wrong direction, so reading stdin or writing stdout fails. A
+    closed stream is therefore not mistaken for empty input or for delivered output.
     """
     for descriptor, name, flags in (
         (0, "stdin", os.O_WRONLY),
@@ -30,15 +30,16 @@ def occupy_standard_streams() -> None:
                 os.dup2(opened, descriptor)
                 os.close(opened)
             mode = "r" if name == "stdin" else "w"
-            # As Python would have made it; a closed one it does not make at all.
+            # Python creates no stream object for a closed descriptor, so create one here.
             stream = os.fdopen(descriptor, mode, encoding="utf-8", errors="surrogateescape")
             setattr(sys, name, stream)
 
 
 def interrupt_again(lost: sys.UnraisableHookArgs) -> None:
-    """Raise a ctrl-c a moment later if it came in a finalizer, where Python would only print it.
+    """Re-raise a Ctrl-C that arrived in a finalizer, where Python would only print it.
 
-    Every import ends with a finalizer. Raised at once, it would be lost in this function instead.
+    Every import ends with a finalizer. The interrupt is raised from a timer, because an exception
+    raised in this hook would be discarded too.
     """
     if lost.exc_type is KeyboardInterrupt:
         signal.signal(signal.SIGALRM, signal.default_int_handler)
@@ -48,25 +49,26 @@ def interrupt_again(lost: sys.UnraisableHookArgs) -> None:
 
 
 def main() -> None:
-    """Entry point of the console script: run the command line and exit with its code."""
+    """Run the command line and exit with its exit code."""
     occupy_standard_streams()
     sys.unraisablehook = interrupt_again
     gc.disable()
     try:
-        from kvctl.cli.app import main as run  # noqa: PLC0415 - ctrl-c may come meanwhile
+        from kvctl.cli.app import main as run  # noqa: PLC0415 - may be interrupted
 
-        # What was imported stays: nobody needs to look for garbage among it, now or later.
+        # Imported objects are never freed, so exclude them from garbage collection.
         gc.freeze()
         gc.enable()
         code = run()
-        gc.freeze()  # or Python would go through everything once more as it ends
-    except KeyboardInterrupt:  # pressed while modules were still being imported
+        gc.freeze()  # skip the full collection at interpreter exit
+    except KeyboardInterrupt:  # Ctrl-C during the imports
         code = INTERRUPTED
-    signal.signal(signal.SIGALRM, signal.SIG_IGN)  # nothing is left to interrupt
+    signal.signal(signal.SIGALRM, signal.SIG_IGN)  # ignore a pending re-raise
     sys.unraisablehook = sys.__unraisablehook__
     if code == INTERRUPTED:
-        # CPython remembers that ctrl-c came while a string was evaluated (an annotation, say), even
-        # if it was caught, and `python -m` would then die of the signal. The next one clears that.
+        # CPython remembers a Ctrl-C that arrived while it evaluated a string (such as an
+        # annotation), even if the exception was caught, and `python -m` then exits by SIGINT.
+        # Evaluating another string clears that flag.
         eval("0")
     sys.exit(code)
 

@@ -13,13 +13,27 @@ if TYPE_CHECKING:
 
 
 class Cluster(ClusterManager):
-    """A local cluster: either a named, persistent one, or a temporary one for a `with` block.
+    """A local cluster of node processes, either temporary or persistent.
 
-    Methods accept nodes as the CLI does, either `"n1", "n2"` or `"n1,n2"`. Passing no nodes selects
-    all of them, and an unknown node raises `ConfigError`. With `for_s`, a background process undoes
-    the action after that many seconds. Methods that need an existing cluster raise
-    `ClusterNotFoundError`, and those that modify it raise `LockedError` if another command holds
-    its lock.
+    Without a name, the cluster is temporary. A `with` block starts it, and deletes it on exit:
+
+        with kvctl.Cluster(nodes=3) as cluster:
+            client = cluster.client()
+            client.put("greeting", b"hello")
+            cluster.kill("n2")
+
+    With a name, the object refers to a persistent cluster, such as one that `kvctl up` started. A
+    `with` block starts that cluster if necessary, and leaves it running on exit:
+
+        kvctl.Cluster(name="shop").kill("n2")
+
+    Methods accept nodes as the CLI does: `"n1", "n2"`, `"n1,n2"`, or `"@b"` for every node in data
+    center b. `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `wipe` act on all nodes if
+    you pass none, and raise `ConfigError` for an unknown node.
+
+    Methods that need an existing cluster raise `ClusterNotFoundError` if there is none. Methods
+    that modify the cluster raise `LockedError` if they time out waiting for another command's lock.
+    Every kvctl error is a subclass of `StoreError`.
     """
 
     def check(
@@ -32,17 +46,31 @@ class Cluster(ClusterManager):
         demand: str = "",
         out: Path | str | None = None,
     ) -> Verdict:
-        """Let clients work while things break, and judge what they saw, as `kvctl check -c` does.
+        """Run a workload while injecting faults and check the history, as `kvctl check -c` does.
 
-        A broken promise is a verdict, not an error. Files are kept only in `out`. Raises
-        `InvalidRequestError`, and `KvctlError` if a node is stopped or `out` cannot be written.
+        A violated guarantee is reported in the verdict, not raised.
+
+        Args:
+            workload: The name of a `kvctl check` workload, such as `"register"` or `"set"`.
+            faults: Comma-separated fault kinds, such as `"kill,partition"`, or `"none"`.
+            time: How long to run the workload, such as `"10s"`.
+            seed: The random seed for the workload and the fault schedule.
+            demand: Comma-separated guarantees to require even if the settings do not give them.
+            out: A directory for the history and the report. By default, no files are kept.
+
+        Returns:
+            The verdict, with the result for each guarantee.
+
+        Raises:
+            `InvalidRequestError`: An argument is invalid.
+            `KvctlError`: A node is stopped, or `out` cannot be written.
         """
         # Imported here so that other uses of this class do not load the checkers.
         from kvctl.harness.api import verdict_on  # noqa: PLC0415
 
-        folder = None if out is None else Path(out)
+        directory = None if out is None else Path(out)
         return verdict_on(
-            self, workload, faults=faults, time=time, seed=seed, demand=demand, out=folder
+            self, workload, faults=faults, time=time, seed=seed, demand=demand, out=directory
         )
 
     @property

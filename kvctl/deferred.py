@@ -1,13 +1,17 @@
-"""The process that waits until a deferred action is due, and then does it.
+"""The entry point of kvctl's background processes: scheduled actions and sidecars.
 
-`kvctl.cluster.lifecycle.scheduled_actions` starts it, and says what is done. It ends by itself when
-the cluster's directory is gone.
+    python -m kvctl.deferred --directory DIR --nonce HEX --due-ms T [ROLE]
 
-    python -m kvctl.deferred --directory DIR --nonce HEX --due-ms T [--see-members-through]
+By default, the process waits until the given time and runs the action that
+`kvctl.cluster.lifecycle.scheduled_actions` scheduled. It exits early if the cluster directory is
+deleted. A flag selects another role:
 
-With the flag it sees a change of the members through instead, which a command did not wait for;
-with `--autoscale` it is one of the two processes of `kvctl.autoscaler`, with `--gateway` it
-serves the clients of `kvctl.gateway`.
+* `--see-members-through`: finalize a membership change that no command is waiting for.
+* `--autoscale`: run one of the two processes of `kvctl.autoscaler`.
+* `--gateway`: run the Redis gateway, `kvctl.gateway`.
+
+The module name and flags must not change, because running processes are found by their command
+line, even across an upgrade.
 """
 
 from __future__ import annotations
@@ -30,7 +34,7 @@ _MOVE_S = 24 * 3600.0
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Wait until it is due, then act if that is still meant. Returns the exit code."""
+    """Wait until the due time, run the selected role, and return the exit code."""
     parser = argparse.ArgumentParser(prog="kvctl.deferred")
     parser.add_argument("--directory", type=Path, required=True)
     parser.add_argument("--nonce", required=True)
@@ -54,13 +58,16 @@ def main(arguments: list[str] | None = None) -> int:
         else:
             cluster.run_deferred(options.nonce)
     except StoreError as error:
-        print(error.message, file=sys.stderr)  # noqa: T201 - its log is its standard error
+        print(error.message, file=sys.stderr)  # noqa: T201 - stderr is the log file
         return 1
     return 0
 
 
 def _sleep_until(due_ms: int, directory: ClusterDirectory) -> bool:
-    """Wait on the wall clock, which goes on while the machine sleeps; False if nothing is left."""
+    """Sleep until `due_ms`. Return False if the cluster is deleted first.
+
+    This uses the wall clock, which keeps advancing while the host is suspended.
+    """
     while directory.exists():
         left_s = due_ms / 1000 - time.time()
         if left_s <= 0:

@@ -1,10 +1,10 @@
-"""What kvctl itself can fail at, and the exit code each failure ends the command with.
+"""The errors of kvctl commands, and their exit codes.
 
-`kvctl_node.errors` has the failures of a request. The errors here are failures of a *command*: no
-such cluster, a lock that is held, a node that did not start. Both are `StoreError`s with a sentence
-and a hint, and are printed in the same way.
+`kvctl_node.errors` defines the failures of a request. This module defines the failures of a
+command, such as a missing cluster, a held lock or a node that did not start. Both kinds are
+`StoreError`s with a message and a hint, and are printed in the same way.
 
-Exit codes are an interface scripts rely on; `exit_code_of` is the one place that assigns them.
+Scripts rely on the exit codes. Only `exit_code_of` maps errors to them.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from kvctl_node.errors import (
 
 
 class ExitCode(IntEnum):
-    """What a finished command tells the shell."""
+    """The exit code of a kvctl command."""
 
     DONE = 0
     """Success."""
@@ -49,109 +49,131 @@ class ExitCode(IntEnum):
 
 
 class KvctlError(StoreError):
-    """Base of the failures of a command, as opposed to those of a request."""
+    """The base class for failures of a command or a cluster operation, rather than of a request.
+
+    Attributes:
+        message: A description of the problem.
+        hint: A suggested fix, or "" if there is none.
+        kind: The error category.
+        exit_code: The exit code of a command that fails with this error. The default is 74.
+    """
 
     kind = "error"
     exit_code = ExitCode.FAILED
 
 
 class ClusterNotFoundError(KvctlError):
-    """There is no cluster of that name, or none was named and there is no single choice."""
+    """The cluster does not exist, or none was selected and several exist (exit code 5).
+
+    A temporary `Cluster` also raises this error if it is used before it has been started.
+    """
 
     kind = "no_such_cluster"
     exit_code = ExitCode.UNREACHABLE
 
 
 class CopiedClusterError(ClusterNotFoundError):
-    """The directory is a copy of another cluster's, and no cluster of its own yet."""
+    """The cluster directory is a copy of another cluster's (exit code 5).
+
+    Run `kvctl up` on the copy to make it an independent cluster.
+    """
 
 
 class ClusterUnreachableError(KvctlError):
-    """The cluster exists, but no node of it answers."""
+    """The cluster exists, but the nodes that the operation needs do not respond (exit code 5).
+
+    This error is also raised if running nodes use an incompatible protocol version.
+    """
 
     kind = "unreachable"
     exit_code = ExitCode.UNREACHABLE
 
 
 class NodeStartError(KvctlError):
-    """A node ended, or never began to serve, after it was started."""
+    """A node or the Redis gateway failed to start, or exited during startup (exit code 5)."""
 
     exit_code = ExitCode.UNREACHABLE
 
 
 class PortTakenError(NodeStartError):
-    """A port the cluster was given is in use by another process."""
+    """A port that the cluster needs is in use by another process (exit code 5)."""
 
 
 class LockedError(KvctlError):
-    """Another command held the cluster's lock for longer than this one was willing to wait."""
+    """The command timed out waiting for another command's lock on the cluster (exit code 124)."""
 
     exit_code = ExitCode.TIMED_OUT
 
 
 class WaitTimeoutError(KvctlError):
-    """A condition that was waited for did not come true in time."""
+    """A condition was not met before the timeout (exit code 124).
+
+    Work that the nodes have already started, such as a rebalance or a repair, continues.
+    """
 
     kind = "timeout"
     exit_code = ExitCode.TIMED_OUT
 
 
 class ContradictionError(KvctlError):
-    """What was asked for contradicts what the cluster was made with, or itself."""
+    """The request conflicts with itself, or with the cluster's settings or state (exit code 2).
+
+    Examples are changing the replication factor, and pausing a node that is not running.
+    """
 
     exit_code = ExitCode.USAGE
 
 
 class TakenBackError(KvctlError):
-    """A change of the members was begun, and cancelled before it was through."""
+    """A membership change was rolled back before it completed (exit code 1)."""
 
     exit_code = ExitCode.NO
 
 
 class NameTakenError(ContradictionError):
-    """Another change of the members took the name that a new server was to have."""
+    """A concurrent membership change took the name chosen for a new node (exit code 2)."""
 
 
 class AlreadyRunningError(ContradictionError):
-    """The command needs the node or cluster to be down, and it runs."""
+    """The operation requires a stopped node or cluster, but it is running (exit code 2)."""
 
 
 class ConflictError(KvctlError):
-    """The key has siblings and the command has no rule to choose between them."""
+    """The key has siblings, and no way to resolve them was specified (exit code 6)."""
 
     exit_code = ExitCode.CONFLICT
 
 
 class UndecidedError(KvctlError):
-    """A check could not be decided, because what it looks at never happened."""
+    """A check was inconclusive, because the tested situation never occurred (exit code 7)."""
 
     exit_code = ExitCode.UNDECIDED
 
 
 class RefutedError(KvctlError):
-    """Something that was claimed does not hold."""
+    """An assertion does not hold (exit code 1)."""
 
     exit_code = ExitCode.NO
 
 
 class MissedChangesError(KvctlError):
-    """Whoever watches cannot be told of every change any more."""
+    """A watcher missed changes, so it cannot report all of them (exit code 1)."""
 
     exit_code = ExitCode.NO
 
 
 class HomeError(KvctlError):
-    """kvctl's own state (its home directory, registry, or a cluster's directory) is unusable."""
+    """The home directory, the registry or a cluster directory is unusable (exit code 5)."""
 
     exit_code = ExitCode.UNREACHABLE
 
 
 class OutputError(KvctlError):
-    """What the user asked for cannot be written, to a file or to standard output."""
+    """The requested output cannot be written to a file or to standard output (exit code 74)."""
 
 
 class NewerFormatError(HomeError):
-    """The files were written by a newer kvctl, whose format this one does not know."""
+    """The files were written by a newer kvctl release in an unsupported format (exit code 5)."""
 
 
 _EXIT_CODE_OF_STORE_ERRORS: tuple[tuple[type[StoreError], ExitCode], ...] = (
@@ -164,12 +186,12 @@ _EXIT_CODE_OF_STORE_ERRORS: tuple[tuple[type[StoreError], ExitCode], ...] = (
 
 
 def exit_code_of(error: BaseException) -> int:
-    """The exit code of a command that failed with `error`; 74 when nothing more is known."""
+    """Return the exit code for a command that failed with `error`, or 74 for an unknown error."""
     if isinstance(error, KeyboardInterrupt):
         return ExitCode.INTERRUPTED
     if isinstance(error, KvctlError):
         return error.exit_code
-    for family, code in _EXIT_CODE_OF_STORE_ERRORS:
-        if isinstance(error, family):
+    for error_type, code in _EXIT_CODE_OF_STORE_ERRORS:
+        if isinstance(error, error_type):
             return code
     return ExitCode.FAILED

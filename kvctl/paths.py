@@ -1,10 +1,10 @@
-"""Where clusters live on disk, and which one a command means.
+"""The on-disk location of clusters, and the rules for selecting one.
 
-This is all that a client command needs to find its cluster, so it must load quickly: the standard
-library, the configuration and its errors; no process, registry or socket code.
+Every client command uses this module to find its cluster, so it must import quickly. It depends on
+the standard library, the configuration and the errors, but not on process, registry or socket code.
 
-Which cluster: the one named on the command line, else `KVCTL_CLUSTER`, else the only one there is,
-else `default`. Never a guess between several.
+A command uses the cluster named on the command line, then `KVCTL_CLUSTER`, then the only existing
+cluster, then `default`. It never guesses between several clusters.
 """
 
 from __future__ import annotations
@@ -24,46 +24,52 @@ from kvctl_node.config.node_layout import DATABASE_FILE, NODES_FOLDER, STDERR_FI
 from kvctl_node.errors import ConfigError
 
 FORMAT_VERSION = 2
-"""Version of the layout of a cluster's directory; a directory of a newer one is refused. It goes up
-when an earlier kvctl would fail on what this one writes. 1: kvctl 0.1.0 and 0.2.0."""
+"""The layout version of a cluster directory. Directories with a newer version are rejected.
+
+Increment it whenever an earlier release would fail on what this one writes. kvctl 0.1.0 and 0.2.0
+use version 1.
+"""
 DEFAULT_CLUSTER = "default"
 REMOVED_MARK = ".removed-"
-"""In the name of a directory that is being deleted; `doctor` finishes what was interrupted."""
+"""Marks the name of a directory that is being deleted. `doctor` finishes interrupted deletions."""
 _HOME_HINT = "set KVCTL_HOME to a directory where kvctl can store its clusters"
 REMOVED_FOLDER = "removed"
-"""In a cluster's directory: disks that were given up, for whoever wants to look."""
+"""The subdirectory in which the data of force-removed nodes is kept for inspection."""
 _MADE_BY_KVCTL = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
     | {"autoscale.json", "gateway.json"}
     | {NODES_FOLDER, REMOVED_FOLDER}
 )
 _MADE_BY_KVCTL_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-")
-"""What kvctl puts into a cluster's directory. Beside anything else it deletes nothing."""
+"""The prefixes of the other files that kvctl creates in a cluster directory.
+
+kvctl never deletes an incomplete cluster directory that contains anything else.
+"""
 
 
 def home_directory() -> Path:
-    """`$KVCTL_HOME`, or the platform's user state directory. Not necessarily there yet.
+    """Return `$KVCTL_HOME` or the platform's user state directory, which may not exist yet.
 
-    Raises `HomeError` if there is no telling where it is.
+    Raises `HomeError` if the location cannot be determined.
     """
-    chosen = os.environ.get("KVCTL_HOME")
-    if chosen:
+    configured = os.environ.get("KVCTL_HOME")
+    if configured:
         try:
-            chosen.encode()
-        except UnicodeEncodeError as error:  # `cluster.json` is JSON, and says where it was made
-            raise HomeError(f"KVCTL_HOME is not valid UTF-8: {chosen}") from error
+            configured.encode()
+        except UnicodeEncodeError as error:  # the path is stored in `cluster.json`
+            raise HomeError(f"KVCTL_HOME is not valid UTF-8: {configured}") from error
         try:
-            return Path(chosen).expanduser().absolute()
+            return Path(configured).expanduser().absolute()
         except RuntimeError as error:
             raise HomeError(
-                f"cannot expand the home directory in KVCTL_HOME: {chosen}",
+                f"cannot expand the home directory in KVCTL_HOME: {configured}",
                 hint="set KVCTL_HOME to an absolute path",
             ) from error
     state = os.environ.get("XDG_STATE_HOME")
     if state and not Path(state).is_absolute():
-        # It would be another place in every working directory.
+        # A relative path would depend on the working directory.
         raise HomeError(f"XDG_STATE_HOME is not an absolute path: {state}", hint=_HOME_HINT)
-    from platformdirs import user_state_path  # noqa: PLC0415 - not with KVCTL_HOME: it costs 5 ms
+    from platformdirs import user_state_path  # noqa: PLC0415 - slow to import (5 ms)
 
     no_home = HomeError(
         "cannot store clusters: the current user has no home directory", hint=_HOME_HINT
@@ -72,15 +78,15 @@ def home_directory() -> Path:
         path = user_state_path("kvctl")
     except RuntimeError as error:
         raise no_home from error
-    if not path.is_absolute():  # what older versions of platformdirs make of a missing home
+    if not path.is_absolute():  # older platformdirs versions return this if there is no home
         raise no_home
     return path
 
 
 class MadeAt(NamedTuple):
-    """Where a directory was made, as `cluster.json` keeps it: `inode:ctime_ns:path`.
+    """The origin of a cluster directory, stored in `cluster.json` as `inode:ctime_ns:path`.
 
-    Inode and time of change are those of its file `format`, which nothing changes afterwards.
+    The inode and ctime are those of the directory's `format` file, which is never replaced.
     """
 
     inode: int
@@ -89,7 +95,7 @@ class MadeAt(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> MadeAt:
-        """Inverse of `str`. Raises `ConfigError`."""
+        """Parse the output of `str`. Raises `ConfigError` if the text is malformed."""
         inode, _, rest = text.partition(":")
         changed_ns, _, path = rest.partition(":")
         if not (inode.isdigit() and changed_ns.isdigit() and path):
@@ -100,56 +106,58 @@ class MadeAt(NamedTuple):
         return f"{self.inode}:{self.changed_ns}:{self.path}"
 
     def is_copied_to(self, other: MadeAt) -> bool:
-        """Whether a directory that was made here and is now there was copied; see
-        `adopt_copy`."""
+        """Return True if a directory created here and found at `other` is a copy.
+
+        `kvctl.cluster.state.create` explains the rule.
+        """
         if self.inode != other.inode:
             return True
         return self.changed_ns != other.changed_ns and self.path != other.path
 
 
 class ClusterDirectory:
-    """The directory of one cluster, whether or not it exists."""
+    """The paths and files of one cluster, which may not exist yet."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self.name = path.name
-        """The cluster's name, which is the directory's."""
+        """The cluster's name, which is also the directory's name."""
         self.home = path.parent.parent
-        """The home directory that it is kept in."""
+        """The home directory that contains the cluster."""
         self.config_path = path / "cluster.json"
-        """`cluster.json`; its presence is what makes the cluster exist."""
+        """The path of `cluster.json`. The cluster exists if and only if this file does."""
         self.format_path = path / "format"
-        """The file with the layout's version."""
+        """The file that contains the layout version."""
         self.version_path = path / "version"
-        """The file with the version of the kvctl that wrote `cluster.json`."""
+        """The file that contains the kvctl version that wrote `cluster.json`."""
         self.keys = path / "keys"
-        """CURVE keys: `<node>.key` of every node, and `client.key`."""
+        """The directory of CURVE keys: `<node>.key` for each node, and `client.key`."""
         self.lock_path = path / "lock"
-        """The lock of commands that change the cluster."""
+        """The lock file for commands that modify the cluster."""
         self.faults_lock_path = path / "faults.lock"
-        """The lock of commands that set or lift network faults."""
+        """The lock file for commands that inject or heal network faults."""
 
     def node(self, name: str) -> Path:
-        """The data directory of a node."""
+        """Return a node's data directory."""
         return node_home(self.path, name)
 
     def stderr_path(self, name: str) -> Path:
-        """What a node wrote to its standard error, its last words when it could not start."""
+        """Return the file that captures a node's standard error, including startup failures."""
         return self.node(name) / STDERR_FILE
 
     def exists(self) -> bool:
-        """True once the cluster was created completely."""
+        """Return True if the cluster has been fully created."""
         return self.config_path.is_file()
 
     def databases(self) -> list[Path]:
-        """The nodes' databases: the data that would be lost with this directory."""
+        """Return the paths of the nodes' database files."""
         return sorted(self.path.glob(f"{NODES_FOLDER}/*/{DATABASE_FILE}"))
 
     def load(self) -> ClusterConfig:
-        """The cluster's configuration.
+        """Load the cluster's configuration.
 
-        Raises `ClusterNotFoundError`, `NewerFormatError`, `CopiedClusterError`, or `ConfigError`
-        if it is unreadable.
+        Raises `ClusterNotFoundError`, `NewerFormatError` or `CopiedClusterError`, or `ConfigError`
+        if the file is unreadable.
         """
         config = self.load_copy()
         if self.is_copy(config):
@@ -161,7 +169,7 @@ class ClusterDirectory:
         return config
 
     def place(self) -> MadeAt:
-        """Where the directory is. Raises `HomeError`."""
+        """Return the directory's current inode, ctime and path. Raises `HomeError`."""
         try:
             status = self.format_path.stat()
         except OSError as error:
@@ -169,12 +177,14 @@ class ClusterDirectory:
         return MadeAt(status.st_ino, status.st_ctime_ns, self.path)
 
     def is_copy(self, config: ClusterConfig) -> bool:
-        """Whether the directory is not the one kvctl made (`adopt_copy`). Raises `HomeError`,
-        `ConfigError`."""
+        """Return True if this directory is a copy of the one that kvctl created.
+
+        Raises `HomeError` or `ConfigError`.
+        """
         return bool(config.made_at) and MadeAt.parse(config.made_at).is_copied_to(self.place())
 
     def load_copy(self) -> ClusterConfig:
-        """`load` that takes a copy as well."""
+        """Load the configuration as `load` does, but accept a copied directory."""
         self.check_format()
         try:
             return load_config(self.config_path)
@@ -190,12 +200,12 @@ class ClusterDirectory:
             raise
 
     def check_format(self) -> None:
-        """Raises `NewerFormatError` if a newer kvctl wrote this directory."""
+        """Raise `NewerFormatError` if this directory has a newer layout version."""
         if self._layout() > FORMAT_VERSION:
             raise self._newer()
 
     def _layout(self) -> int:
-        """The version of the layout; 0 if it is not a cluster yet. Raises `HomeError`."""
+        """Return the layout version, or 0 if none has been written. Raises `HomeError`."""
         try:
             text = self.format_path.read_text()
         except FileNotFoundError:
@@ -211,7 +221,7 @@ class ClusterDirectory:
         return int(text)
 
     def written_by(self) -> str:
-        """The version of kvctl that wrote `cluster.json`; "" if it was one before 0.3.0."""
+        """Return the kvctl version that wrote `cluster.json`, or "" for releases before 0.3.0."""
         try:
             return self.version_path.read_text("utf-8", "replace").strip()
         except OSError:
@@ -226,9 +236,9 @@ class ClusterDirectory:
         )
 
     def save(self, config: ClusterConfig) -> ClusterConfig:
-        """Replace `cluster.json` atomically: a reader sees the old or the new one, never half.
+        """Replace `cluster.json` atomically, and return the configuration as saved.
 
-        Also says which kvctl wrote it, so that an earlier one refuses it. Returns what it holds.
+        This also records the kvctl version, so that earlier releases refuse to open the cluster.
         """
         if config.made_at and not self.is_copy(config):
             self._renew_format()
@@ -239,11 +249,11 @@ class ClusterDirectory:
         return config
 
     def is_of_earlier_layout(self) -> bool:
-        """Whether only versions have written here that cannot read what this one writes."""
+        """Return True if an earlier release, which cannot read this layout, wrote the directory."""
         return self.exists() and self.written_by() != VERSION and self._layout() < FORMAT_VERSION
 
     def _renew_format(self) -> None:
-        """Write the present version into the same file: a new one would look like a copy."""
+        """Update the layout version in place, because a new inode would look like a copy."""
         content = f"{FORMAT_VERSION}\n".encode()
         try:
             if self.format_path.read_bytes() != content:
@@ -253,17 +263,19 @@ class ClusterDirectory:
             raise HomeError(f"cannot write {self.format_path}: {error.strerror}") from error
 
     def write_format(self) -> None:
-        """Say which layout this directory has."""
+        """Create the `format` file with the current layout version."""
         write_private_file(self.format_path, f"{FORMAT_VERSION}\n".encode())
 
     def mend_format(self) -> None:
-        """Write the file with the version again, and note that this is the place: it is a new
-        file. Raises `ConfigError`, `HomeError`."""
+        """Recreate the `format` file, and record its new inode as the directory's origin.
+
+        Raises `ConfigError` or `HomeError`.
+        """
         self.write_format()
         self.save(msgspec.structs.replace(self.load_copy(), made_at=str(self.place())))
 
     def foreign_entries(self) -> list[str]:
-        """What lies in the directory and was not put there by kvctl, sorted. Raises `HomeError`."""
+        """Return the sorted names of entries that kvctl did not create. Raises `HomeError`."""
         try:
             names = sorted(entry.name for entry in self.path.iterdir())
         except FileNotFoundError:
@@ -277,7 +289,7 @@ class ClusterDirectory:
         ]
 
     def refuse_foreign(self) -> None:
-        """Raises `HomeError` if the directory is no cluster and holds what others put there."""
+        """Raise `HomeError` if the directory is not a cluster and contains foreign files."""
         foreign = [] if self.exists() else self.foreign_entries()
         if foreign:
             raise HomeError(
@@ -287,12 +299,12 @@ class ClusterDirectory:
             )
 
     def remove(self) -> None:
-        """Delete the directory with all data in it. Raises `HomeError`.
+        """Delete the directory and all of its data. Raises `HomeError`.
 
-        A directory that is no cluster is only deleted if kvctl made all that is in it.
+        A directory that is not a cluster is deleted only if kvctl created everything in it.
 
-        It is renamed first: a cluster is there or not, never half, and a command that waits for
-        its lock cannot put a file into the directory while it is being emptied.
+        The directory is renamed first. That makes the removal atomic, and prevents a command that
+        is waiting for the lock from creating a file in the directory while it is being emptied.
         """
         self.refuse_foreign()
         discarded = self.path.with_name(f".{self.name}{REMOVED_MARK}{os.urandom(4).hex()}")
@@ -300,13 +312,13 @@ class ClusterDirectory:
             self.path.rename(discarded)
             shutil.rmtree(discarded)
         except FileNotFoundError:
-            return  # somebody else was quicker
+            return  # another process deleted it first
         except OSError as error:
             raise HomeError(f"cannot delete {self.path}: {error.strerror}") from error
 
 
 def cluster_directory(name: str, home: Path | None = None) -> ClusterDirectory:
-    """The directory a cluster of this name has or would have. Raises `ConfigError`."""
+    """Return the directory for a cluster name. Raises `ConfigError` if the name is invalid."""
     if not NAME_PATTERN.match(name):
         raise ConfigError(
             f"invalid cluster name {name!r}",
@@ -316,7 +328,7 @@ def cluster_directory(name: str, home: Path | None = None) -> ClusterDirectory:
 
 
 def cluster_directories(home: Path | None = None) -> list[ClusterDirectory]:
-    """Every directory under `clusters/`, complete or not, by name."""
+    """Return the directories under `clusters/`, including incomplete ones, sorted by name."""
     clusters = (home or home_directory()) / "clusters"
     try:
         entries = sorted(entry for entry in clusters.iterdir() if entry.is_dir())
@@ -328,16 +340,16 @@ def cluster_directories(home: Path | None = None) -> list[ClusterDirectory]:
 
 
 def cluster_names(home: Path | None = None) -> list[str]:
-    """The names of the clusters that exist, sorted."""
+    """Return the sorted names of the existing clusters."""
     return [directory.name for directory in cluster_directories(home) if directory.exists()]
 
 
 def choose_cluster(wanted: str | None = None, home: Path | None = None) -> str:
-    """The name of the cluster a command means.
+    """Return the name of the cluster that a command should use.
 
-    Returns `default` when there is none at all, so that `up` can make it. Raises
-    `ClusterNotFoundError` when there are several and none is meant, and `ConfigError` for an empty
-    name: `-c "$CLUSTER"` with a variable that is not set means no cluster, not the only one.
+    Returns `default` if no cluster exists, so that `up` can create it. Raises
+    `ClusterNotFoundError` if several exist and none is selected. Raises `ConfigError` for an empty
+    name, so that `-c "$CLUSTER"` with an unset variable does not select the only cluster.
     """
     if wanted == "":
         raise ConfigError(
@@ -361,9 +373,9 @@ def choose_cluster(wanted: str | None = None, home: Path | None = None) -> str:
 def open_cluster(
     wanted: str | None = None, home: Path | None = None
 ) -> tuple[ClusterDirectory, ClusterConfig]:
-    """Choose a cluster and load its configuration: what every client command starts with.
+    """Select a cluster, and return its directory and configuration.
 
-    Raises what `choose_cluster`, `cluster_directory` and `ClusterDirectory.load` raise.
+    Raises the same errors as `choose_cluster`, `cluster_directory` and `ClusterDirectory.load`.
     """
     name = choose_cluster(wanted, home)
     directory = cluster_directory(name, home)
@@ -373,7 +385,7 @@ def open_cluster(
 
 
 def make_private_directory(path: Path) -> None:
-    """Create a directory (and its parents) that only this user can enter. Raises `HomeError`."""
+    """Create a directory with mode 0700, and any missing parents. Raises `HomeError`."""
     try:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
@@ -383,15 +395,15 @@ def make_private_directory(path: Path) -> None:
 
 
 def write_private_file(path: Path, content: bytes) -> None:
-    """Write a file of mode 0600, synced and renamed into place. Raises `HomeError`."""
-    beside = path.with_name(f".{path.name}.{os.getpid()}")
+    """Write a file with mode 0600 atomically and durably. Raises `HomeError`."""
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:
-        descriptor = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         with os.fdopen(descriptor, "wb") as file:
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
-        beside.replace(path)
+        temporary.replace(path)
     except OSError as error:
-        beside.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
         raise HomeError(f"cannot write {path}: {error.strerror}") from error

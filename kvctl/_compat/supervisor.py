@@ -1,7 +1,7 @@
-"""`Cluster().supervisor`, as releases before 0.3.0 had it: programs may still use it.
+"""The `Cluster().supervisor` interface of releases before 0.3.0, kept for compatibility.
 
-It has the methods of `Cluster` and `Home`, with the name of the cluster first and nodes as a list:
-`supervisor.kill("local", ["n1"])` is `cluster.kill("n1")`.
+It offers the methods of `Cluster` and `Home`, but takes the cluster name first and nodes as a list:
+`supervisor.kill("local", ["n1"])` is equivalent to `cluster.kill("n1")`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _ON_NODES = ("start", "stop", "restart", "kill", "pause", "resume", "wipe")
 
 
 class SettingChange(NamedTuple):
-    """A setting as it was, and as it is from each node's next start on."""
+    """The old and new value of a setting that takes effect when each node restarts."""
 
     name: str
     before: object
@@ -29,12 +29,12 @@ class SettingChange(NamedTuple):
 
     @property
     def is_live(self) -> bool:
-        """Whether it is in use at once: no node reads what concerns autoscaling."""
+        """Whether the change takes effect immediately, as autoscaler settings do."""
         return self.name.startswith("autoscale.")
 
 
 class Supervisor:
-    """The clusters of one home directory."""
+    """A manager for all clusters in one home directory."""
 
     def __init__(
         self,
@@ -58,25 +58,25 @@ class Supervisor:
         )
 
     def __getattr__(self, name: str) -> Any:
-        """What a cluster has of this name: a method, or its `members` or `network`."""
+        """Return a function that forwards to the `Cluster` attribute `name` of a given cluster."""
         if name.startswith("_"):
             raise AttributeError(name)
 
-        def call(cluster_name: str, *given: Any, **options: Any) -> Any:
+        def call(cluster_name: str, *args: Any, **options: Any) -> Any:
             cluster = self.open_cluster(cluster_name)
             if name in (*_ON_NODES, "up"):
                 cluster.timeout_s = options.pop("timeout_s", 30.0)
             if name in _ON_NODES:
-                given = tuple(options.pop("nodes", *given or [()]))
-            found = getattr(cluster, name)
-            return found(*given, **options) if callable(found) else found
+                args = tuple(options.pop("nodes", *args or [()]))
+            attribute = getattr(cluster, name)
+            return attribute(*args, **options) if callable(attribute) else attribute
 
         return call
 
     def run_in_foreground(
         self, name: str, options: Any, *, ready: Callable[[Any], None], timeout_s: float = 30.0
     ) -> None:
-        """What `kvctl up --fg` does."""
+        """Run a cluster until the process is interrupted, as `kvctl up --fg` does."""
         run_in_foreground(
             up=lambda: ready(self.up(name, options, timeout_s=timeout_s)),
             is_up=lambda: bool(self.running_pids(name)),
@@ -84,16 +84,18 @@ class Supervisor:
         )
 
     def set_at_start(self, name: str, wanted: Mapping[str, str]) -> tuple[SettingChange, ...]:
-        """`Cluster.change_settings`, told by what was before."""
+        """Call `Cluster.change_settings`, and return the changes with their previous values."""
         cluster = self.open_cluster(name)
         before = setting_values(cluster.config)
         changed = cluster.change_settings(wanted).at_start or {}
-        return tuple(SettingChange(one, before[one], after) for one, after in changed.items())
+        return tuple(
+            SettingChange(setting, before[setting], after) for setting, after in changed.items()
+        )
 
     def list_clusters(self) -> Any:
-        """`Home.clusters`."""
+        """Return the result of `Home.clusters`."""
         return Home(self.home).clusters()
 
     def doctor(self, *, fix: bool = False) -> Any:
-        """`Home.doctor`."""
+        """Return the result of `Home.doctor`."""
         return Home(self.home).doctor(fix=fix)
