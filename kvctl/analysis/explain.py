@@ -114,9 +114,15 @@ def _rule(view: ClusterView, name: str) -> str:
     """Describe the rule by which nodes mark a peer as suspect or down."""
     down = [row for row in view.beliefs.values() if name in row and row[name].state == "down"]
     if down:
+        uses_fallbacks = view.quorum.mode == "sloppy" and len(view.nodes) > view.quorum.n
+        handoff = (
+            "Fallback nodes accept its writes and store them as hints."
+            if uses_fallbacks
+            else "The remaining replicas store hints for the writes that it misses."
+        )
         return (
             f"{name} is marked down because two nodes have had no heartbeat from it by any path. "
-            "Fallback nodes accept its writes and store them as hints."
+            + handoff
         )
     return (
         "The dashboard shows a node as suspect when most responding nodes suspect it. A node is "
@@ -191,8 +197,11 @@ def explain_siblings(conflict: KeyConflict) -> Explanation:
 
 def _siblings(conflict: KeyConflict) -> Iterator[str]:
     key, (node, count) = cut_middle(steady(conflict.key), KEY_WIDTH), conflict.versions[0].dot
-    yield "A vector clock counts the writes to a key that each node has coordinated."
-    yield f"{node}:{count} is write number {count} to {key} coordinated by {node}."
+    yield "A key's vector clock records how many writes each node has coordinated."
+    yield (
+        f"A version of {key} is identified by its coordinator and a counter, such as "
+        f"{node}:{count}."
+    )
     past = {actor: seen for actor, seen in common_past(conflict).items() if seen}
     if past:
         counts = " ".join(f"{actor}:{past[actor]}" for actor in sorted(past, key=natural_order))
@@ -201,7 +210,7 @@ def _siblings(conflict: KeyConflict) -> Iterator[str]:
     for index, dot in enumerate(dots[:VERSIONS_MAX]):
         others = [*dots[:index], *dots[index + 1 :]][:VERSIONS_MAX]
         yield f"Write {dot} had not seen {' or '.join(others)}."
-    yield "One vector clock supersedes another if none of its counters is lower."
+    yield "A version supersedes another if its clock includes every write in the other's clock."
     yield "Each sibling includes a write that the others lack, so all of them are kept."
 
 

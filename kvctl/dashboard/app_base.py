@@ -406,7 +406,9 @@ class WatchingApp(App[None]):
             return
         self._painted, self.scene = painted, context
         page.paint(context)
-        header = header_text(context, max(20, self.size.width), [page.NAME, page.trail])
+        # Do not repeat a name that the page shares with the cluster, as it does in the lab.
+        page_name = "" if context.view.cluster == page.NAME else page.NAME
+        header = header_text(context, max(20, self.size.width), [page_name, page.trail])
         self.query_one("#header", TextPane).show(header)
         keys = keys_for(page, can_act=not self.is_read_only, is_replay=replay is not None)
         lines = keys_lines(tuple(self.PAGES.items()), page.NAME, keys, self.size)

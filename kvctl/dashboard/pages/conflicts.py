@@ -55,13 +55,13 @@ class ConflictsPage(Page):
     NAME = "conflicts"
     SUMMARY = "inspect and resolve siblings"
     KEYS = (
-        Key("left/right", "version", "choose({})"),
-        Key("t", "take it", "take", acts=True),
+        Key("left/right", "sibling", "choose({})"),
+        Key("t", "keep", "take", acts=True),
         Key("m", "merge lines", "merge", acts=True),
         Key("e", "edit", "edit", acts=True),
         Key("v", "mark", "mark", acts=True),
         Key("V", "mark all", "mark_all", acts=True),
-        Key("l", "look again", "look"),
+        Key("l", "rescan", "look"),
     )
     DEFAULT_CSS = """
     ConflictsPage #conflict-keys { height: auto; max-height: 50%; }

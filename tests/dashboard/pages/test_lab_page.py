@@ -151,3 +151,12 @@ def test_a_small_screen_shows_the_messages_and_the_steps() -> None:
         assert "n1>n2   put" in lab.text and "n1 stored cart = apples" in lab.text
 
     in_lab(scenario, (80, 24))
+
+
+def test_header_names_the_lab_once() -> None:
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        assert lab.header.split().count("lab") == 1
+        await lab.press("2")
+        assert "lab › nodes" in lab.header
+
+    in_lab(scenario)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+from msgspec.structs import replace
+
 from kvctl.analysis.explain import (
     explain_absence,
     explain_comparison,
@@ -53,6 +56,20 @@ def test_an_absence_is_explained_by_who_misses_the_node_since_when_and_what_beca
     assert "Fallback nodes accept its writes" in told
 
 
+@pytest.mark.parametrize(
+    "quorum",
+    [QuorumConfig(len(NAMES), 3, 3, "sloppy"), QuorumConfig(3, 2, 2, "strict")],
+    ids=["node count equals N", "strict mode"],
+)
+def test_fallback_nodes_are_not_mentioned_if_none_can_be_used(quorum: QuorumConfig) -> None:
+    view = view_after(
+        *all_up(), answered("n1", NOW_MS, members=beliefs(n3="down")), silent("n3", NOW_MS)
+    )
+    explanation = why(replace(view, quorum=quorum), "n3")
+    assert "The remaining replicas store hints" in explanation
+    assert "fallback" not in explanation.lower()
+
+
 def test_a_suspicion_names_the_fault_and_what_is_missing_for_down() -> None:
     view = view_after(
         *all_up(),
@@ -96,7 +113,7 @@ def test_the_quorum_in_force_is_explained_with_its_own_numbers() -> None:
 def test_the_numbers_of_a_clock_are_explained_by_the_writes_they_count() -> None:
     versions = (VersionSeen(("n1", 4), "a"), VersionSeen(("n2", 2), "b"))
     told = explain_siblings(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions)).sentences
-    assert "n1:4 is write number 4 to cart coordinated by n1." in told[1]
+    assert "cart is identified by its coordinator and a counter, such as n1:4." in told[1]
     assert "up to n1:3 n2:1" in told[2]
     assert "Write n1:4 had not seen n2:2." in told
 
