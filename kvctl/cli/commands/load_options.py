@@ -20,10 +20,13 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
         "JSON object of keys and values. `etcd`, `consul`: that store's base64 JSON export.",
     ] = "auto"
     key_name: Annotated[
-        str | None, "--key", "NAME", "Column (name or number) or JSON field that holds the key."
+        str | None, "--key", "FIELD", "Column (name or number) or JSON field that holds the key."
     ] = None
     value_name: Annotated[
-        str | None, "--value", "NAME", "Column (name or number) or JSON field that holds the value."
+        str | None,
+        "--value",
+        "FIELD",
+        "Column (name or number) or JSON field that holds the value.",
     ] = None
     header: Annotated[bool, "Treat the first row of a table as a header."] = False
     no_header: Annotated[bool, "Treat the first row of a table as data."] = False
@@ -32,7 +35,7 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
     ] = None
     skip_lines: Annotated[int | None, "Number of lines to skip above a table.", Between(0)] = None
     encoding: Annotated[
-        str | None, "NAME", "Text encoding, such as windows-1252 (default: UTF-8, -16 or -32)."
+        str | None, "CHARSET", "Text encoding, such as windows-1252 (default: UTF-8, -16 or -32)."
     ] = None
 
     def validated(self) -> ReadOptions:

@@ -63,5 +63,6 @@ def scan(
         keys = counted(conflicts, "key has", "keys have")
         raise ConflictError(
             f"{keys} conflicting versions{'' if gaps else '; the scan is otherwise complete'}",
-            hint=f"run `kvctl conflicts{' --partial' if gaps else ''}` to list the versions",
+            hint=f"run `{'kvctl conflicts --partial' if gaps else 'kvctl conflicts'}` to list the "
+            "versions",
         )

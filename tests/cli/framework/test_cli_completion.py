@@ -152,7 +152,7 @@ def test_each_shell_is_answered_in_its_own_way(
 FREE = {
     *("KEY", "K", "VALUE", "V", "PREFIX", "TOKEN", "DOT", "CMD", "CMD...", "DURATION", "P%", "ID"),
     *("URL", "[HOST]:PORT", "POSITION", "VERSION", "LINK", "N", "Z", "DC=K,...", "NODE=X,..."),
-    *("NODE=Z,...", "[NAME]", "CLAIM", "FILE", "DIR"),
+    *("NODE=Z,...", "[NAME]", "CLAIM", "FILE", "DIR", "FIELD", "CHAR", "CHARSET"),
 }
 """What no list can hold, by the name that stands for it in the help."""
 

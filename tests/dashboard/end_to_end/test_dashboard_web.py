@@ -116,9 +116,9 @@ def test_a_busy_dashboard_behind_a_tab_ends(how: str) -> None:
 
 SERVER = """
 import functools, sys
-from kvctl.dashboard.web import browser_rules, web
+from kvctl.dashboard.web import launch
 tell = functools.partial(print, flush=True)
-web.serve(sys.argv[1], port=int(sys.argv[2]), title="kvctl", tell=tell)
+launch.serve(sys.argv[1], port=int(sys.argv[2]), title="kvctl", tell=tell)
 """
 DEAF_TAB = "import sys; print('__GANGLION__', flush=True); sys.stdin.buffer.read()"
 

@@ -45,7 +45,7 @@ def test_what_moves_is_told_until_the_change_is_through() -> None:
     scene = Scene(view, now_ms=NOW_MS, kind=FeedKind.LIVE)
     assert "moving 20 keys, 1s left" in header_text(scene, 160).plain
     assert "moving 1s" in header_text(scene, 80).plain
-    for arrived, words in ((19, "moving 1 key, 1s left"), (20, "moving 2 partitions")):
+    for arrived, words in ((19, "moving 1 key, 1s left"), (20, "moving 2 ranges")):
         told = telling("n5", gained=30, gaining=2, lacking=(7, 9), arrived=arrived, since_ms=2000)
         later = dataclasses.replace(scene, view=reduce(view, replace(told, at_ms=NOW_MS + 1)))
         assert words in header_text(later, 160).plain
