@@ -1,58 +1,62 @@
-"""The storage engine: where a node keeps its copies of records, on SQLite.
+"""The node's storage engine: a log-structured merge tree built on SQLite.
 
-**A write**, `put(partition, key, record)`:
+Records are ordered by `(partition, key)`, where `partition` is the number of the key's token range.
+The implementation is `engine.SqliteStorageEngine`, and its contract is
+`kvctl_node.ports.StorageEngine`.
 
-1. goes into the `memtable`, where reads see it at once, and onto the turn's list in the
-   `commit_log`;
-2. `commit`, at the end of the turn, inserts the list as one row of the log, in one transaction of
-   the `database` (`data.sqlite`), and notes its number in the `disk_mark`. Now it is durable and
-   may be acknowledged;
-3. when the memtable is full it is frozen together with its segment of the log. A thread in the
-   `background` writes it in key order, a `block` of records at a time, into a new `sstable` (by
-   `sstable_writer`);
-4. the `table_set` installs the table: one transaction adds it to the `manifest`, with its
-   `bloom_filter`; then `housekeeping` lets the memtable go, and deletes its segment of the log in
-   slices;
-5. `compaction` merges tables of similar size, newest version first.
+**Write path**, `put(partition, key, record)`:
 
-**A read**, `get(partition, key)`, asks in order of age: memtable, frozen memtables, then the
-`table_set`: recent answers (`answer_cache`), then the tables, newest first, where Bloom filters say
-which of them need not be opened; else not found. `scan` merges all of them. For a prefix, the
-`key_index` of each table says in which partitions to look.
+1. The record goes into the `memtable`, where reads see it immediately, and into the `commit_log`'s
+   list of writes for the current turn (one event loop iteration).
+2. At the end of the turn, `commit` inserts that list as one log row, in one transaction of the
+   `database`, and records its sequence number in `disk.commit_marker`. The write is then durable
+   and may be acknowledged.
+3. A full memtable is frozen together with its commit log segment. A background thread
+   (`background_jobs`) writes it to a new SSTable in key order, one block at a time
+   (`sstable.writer`).
+4. `sstable.table_set` installs the SSTable: one transaction adds it and its Bloom filter to the
+   manifest. `maintenance` then releases the memtable and deletes its log segment in slices.
+5. `compaction` merges SSTables of similar size and keeps the newest version of each key.
 
-`may_hold` tells which of many keys are certainly new, without opening a table. Those go in together
-(`put_new`).
+**Read path**: `get(partition, key)` searches from newest to oldest: the active memtable, the frozen
+memtables, the row cache, and then the SSTables that their Bloom filters do not rule out. `scan`
+merges all memtables and SSTables. For a prefix scan, each SSTable's key index lists the token
+ranges to read.
 
-**A hint** is a note in the record of its key; `hint_queues` have the keys of each target in order.
+`may_hold` finds out which keys of a batch are definitely new without reading an SSTable, so that
+`put_new` can insert them in bulk.
 
-    data.sqlite    commit log, manifest with Bloom filters, metadata, the names of the keys that
-                   have hints or siblings: one connection, on the loop's thread
-    sstables/      NNNNNNNN.sqlite, immutable, made and removed by background threads
+**Hints** are stored in the record of their key. `hint_queues` indexes the hinted keys by target.
+
+**Files**:
+
+    data.sqlite    commit log, manifest with Bloom filters, metadata, and the keys that have
+                   hints or siblings; one connection, on the event loop thread
+    sstables/      NNNNNNNN.sqlite, immutable, created and deleted by background threads
     lock           held while a process uses the directory
-    disk.mark      the last turn committed: tells this disk from an older one (`disk_mark`)
+    disk.mark      the last committed turn, used to detect a stale disk (`disk.commit_marker`)
 
-**Damage** is never mistaken for absence. Every log batch, block, record, filter and manifest entry
-carries a checksum, and a missing block is noticed by the one before it (`block`). A damaged table
-goes to quarantine: it stays listed, `stats` reports it, and reads that need it raise
-`CorruptRecordError`. That ends when the node gives the table up, to rebuild its keys. Then it is
-written anew: what can still be read of it is kept (`table_reader`), and what cannot is a hole,
-which hides what lies beneath it (`compaction`).
+**Corruption** is never mistaken for absence. Every log batch, block, record, Bloom filter and
+manifest entry has a checksum, and each block points to its successor, so a missing block is
+detected (`sstable.block`). A corrupt SSTable is quarantined: it stays in the manifest, `stats`
+reports it, and reads that need it raise `CorruptRecordError`. Quarantine ends when the node
+abandons the unreadable data in order to rebuild it from other replicas. The SSTable is then
+rewritten: readable records are kept (`sstable.scanner`), and each unreadable span becomes a hole
+that hides older versions of its keys (`compaction`).
 
-**A disk that is not the one that stopped here** is known at the start: a copy that was put back, or
-a commit log whose tail is gone (`disk`). The node then rebuilds what it holds.
+**A stale disk**, such as a restored backup or a commit log that lost its tail, is detected at
+startup (`disk`). The node then rebuilds its data from other replicas.
 
-**What it costs**, per record of 250 bytes, on one core: 2.6 µs to flush it, without its key index
-(8 with a row per record); 0.7 µs for a get from the answer cache, 9 µs from a table, 1 µs for a key
-that is nowhere. A store of a million records takes some 80 MB of memory beside the interpreter's,
-with the defaults.
+**Performance**, per 250-byte record on one core: a flush takes 2.6 µs, excluding the key index (8
+µs with one SQLite row per record). A get takes 0.7 µs from the row cache, 9 µs from an SSTable, and
+1 µs for a key that does not exist. With the default settings, a million records need about 80 MB of
+memory in addition to the interpreter's.
 
-**Also here**: `formats` opens what earlier versions wrote, `past_identity` reads what a stopped
-node was, and `crash_points` names every step at which tests end the process.
+**Other modules**: `migrations` upgrades data written by earlier releases, `offline_identity` reads
+a stopped node's identity, and `crash_points` names the steps at which tests kill the process.
 
-**Why `sqlite3` and not `sqlitedict`**: node data needs one transaction per turn, a choice of
-durability and keys in order. Measured per row, sqlitedict costs 26.9 µs to write and 45.8 µs to
-read against 13.9 µs and 4.3 µs here, and by default it pickles and turns synchronous writes off. It
-keeps kvctl's own run state instead, where none of this matters.
-
-The engine is `engine.SqliteStorageEngine`; its contract is `kvctl_node.ports.StorageEngine`.
+**Why `sqlite3` rather than `sqlitedict`**: node data needs one transaction per turn, configurable
+durability and ordered keys. Per row, sqlitedict takes 26.9 µs to write and 45.8 µs to read,
+compared with 13.9 µs and 4.3 µs here, and by default it pickles values and disables synchronous
+writes. kvctl uses sqlitedict only for its own run state, where none of this matters.
 """

@@ -1,8 +1,9 @@
-"""Work that may fail and is due again then: beside the loop, each piece under its name, or on it.
+"""Named storage jobs that run in a background thread or inline, and are retried on failure.
 
-Flush and compaction take seconds; the loop may not wait for them. What comes of a piece of work is
-taken on the loop's thread, by `deliver_next`. Whoever began work that failed finds that it is still
-due. It begins again after a pause, and until it succeeds, its failure stands in `errors`.
+Flushes and compactions take seconds, so the event loop must not wait for them. `deliver_next`
+passes each result to its callback on the event loop thread. A failed job is not rescheduled here:
+the caller sees that the work is still due and submits it again, which takes effect after `RETRY_S`.
+The failure stays in `errors` until the job succeeds.
 """
 
 from __future__ import annotations
@@ -22,13 +23,16 @@ Result = TypeVar("Result")
 
 
 class BackgroundThreads:
-    """What is under way, and what failed. All methods but `check` are for the loop's thread."""
+    """Tracker of running and failed jobs.
+
+    Call every method except `raise_if_stopping` from the event loop thread.
+    """
 
     def __init__(self) -> None:
         self.errors: dict[str, str] = {}
-        """Name of failing work → why it failed last."""
+        """Latest error message of each failing job, by job name."""
         self._under_way: dict[str, tuple[Future[Any], Callable[[Any], object]]] = {}
-        """Work whose result was not delivered yet, and who gets that."""
+        """Jobs whose results have not been delivered yet, each with its callback."""
         self._retry_at_s: dict[str, float] = {}
         self._threads = ThreadPoolExecutor(thread_name_prefix="storage")
         self._stopping = False
@@ -36,25 +40,25 @@ class BackgroundThreads:
     def begin(
         self, name: str, work: Callable[[], Result], deliver: Callable[[Result], object]
     ) -> None:
-        """Do `work` in the background, then `deliver` its result on the loop.
+        """Run `work` in a background thread, and later pass its result to `deliver`.
 
-        Does nothing while work of this name is under way, or has failed a moment ago.
+        Does nothing if a job with this name is running or failed less than `RETRY_S` ago.
         """
         if name not in self._under_way and self._may_try(name):
             self._under_way[name] = self._threads.submit(work), deliver
 
     def is_under_way(self, name: str) -> bool:
-        """Whether work of this name was begun, and its result not delivered yet."""
+        """Return whether the named job has been submitted and its result not yet delivered."""
         return name in self._under_way
 
     def is_idle(self) -> bool:
-        """True when nothing is under way."""
+        """Return whether no job is running or awaiting delivery."""
         return not self._under_way
 
     def deliver_next(self) -> bool:
-        """Hand out a result that is ready; False if there is none.
+        """Deliver the result of one finished job. Return False if no job was completed.
 
-        One that cannot be taken stays, and is handed out again later.
+        If the callback fails, the result is kept and delivered again later.
         """
         for name, (future, deliver) in self._under_way.items():
             if not future.done():
@@ -65,7 +69,10 @@ class BackgroundThreads:
         return False
 
     def attempt(self, name: str, work: Callable[[], object]) -> bool:
-        """Do a short piece of work now, unless it failed a moment ago; True if it is done."""
+        """Run a short job on this thread and return whether it succeeded.
+
+        The job is skipped if it failed less than `RETRY_S` ago.
+        """
         if not self._may_try(name):
             return False
         try:
@@ -81,12 +88,12 @@ class BackgroundThreads:
         return time.monotonic() >= self._retry_at_s.get(name, 0.0)
 
     def check(self) -> None:
-        """For the work itself, after each of its steps: raises `StorageError` if it is to end."""
+        """Raise `StorageError` if the engine is shutting down. Jobs call this after each step."""
         if self._stopping:
             raise StorageError("the storage engine is shutting down")
 
     def stop(self) -> None:
-        """Abandon all work after its current step."""
+        """Abort all jobs after their current step, and wait for the threads to exit."""
         self._stopping = True
         self._threads.shutdown()
 

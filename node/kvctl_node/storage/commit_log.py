@@ -1,17 +1,16 @@
-"""The commit log: what makes a write durable before it is acknowledged.
+"""The commit log, which makes a write durable before it is acknowledged.
 
-A turn's writes are collected in a list and written as *one* row, (sequence, segment, checksum,
-batch), whose insertion is the turn's transaction. A put costs a list append; thirty puts cost one
-INSERT.
+A turn's writes are collected in a list and inserted as *one* row, (sequence, segment, checksum,
+batch), in the turn's transaction. A put costs a list append, and thirty puts cost one INSERT.
 
-The log is cut into *segments*, one per memtable. When the memtable of a segment has become an
-SSTable, the segment is released. Replay ignores its rows. They are deleted a slice at a time, since
-deleting thousands of rows at once would stall the loop.
+The log is divided into *segments*, one per memtable. A segment is released once its memtable has
+been flushed to an SSTable, and replay then ignores its rows. Released rows are deleted in slices,
+because deleting thousands of rows in one transaction would stall the event loop.
 
-Invariants: sequences have no gaps; a batch matches its checksum, which covers its place in the log
-as well, so that one in the wrong place is noticed, too. SQLite's write-ahead log cannot leave a
-torn batch behind, so a bad one means damage to the file, and replay refuses rather than lose
-acknowledged writes silently.
+Invariants: sequence numbers have no gaps, and every batch matches its checksum. The checksum also
+covers the segment and sequence number, so a misplaced batch is detected. SQLite's write-ahead log
+cannot leave a torn batch, so a bad batch means that the file is corrupt, and replay fails instead
+of silently losing acknowledged writes.
 """
 
 from __future__ import annotations
@@ -29,14 +28,14 @@ from kvctl_node.storage.database import Database
 
 DELETE_SLICE_BYTES = 256 * 1024
 DELETE_SLICE_ROWS_MAX = 512
-"""Measured: a slice takes 0.3 ms, which is 0.25 µs per record; smaller ones cost more each."""
+"""A slice takes 0.3 ms (measured), or 0.25 µs per record. Smaller slices cost more per record."""
 _INSERT = "INSERT INTO log (sequence, segment, checksum, batch) VALUES (?, ?, ?, ?)"
 _REPLAY = "SELECT sequence, segment, checksum, batch FROM log WHERE sequence > ? ORDER BY sequence"
 _OLDEST = f"""SELECT sequence, length(batch) FROM log WHERE sequence <= ?
     ORDER BY sequence LIMIT {DELETE_SLICE_ROWS_MAX}"""
 
 LogEntry = tuple[int, bytes, Record | None]
-"""(partition, key, record; None: the copy was dropped), as the commit log keeps it."""
+"""A logged write: (partition, key, record). The record is None if the key was dropped."""
 
 Content = TypeVar("Content")
 
@@ -46,28 +45,29 @@ _PLACE = struct.Struct(">QQ")
 
 
 class CommitLog:
-    """Appends batches, replays them, and deletes what SSTables cover."""
+    """The `log` table: appends batches, replays them, and deletes those that were flushed."""
 
     def __init__(self, database: Database, released_sequence: int) -> None:
         self._database = database
         self._execute = database.execute
         self._insert = database.cursor.execute
         self._buffer = bytearray()
-        """The batch being written. sqlite3 looks for an adapter for `bytes` each time, and for a
-        `bytearray` it does not."""
+        """Buffer for the batch being written. sqlite3 looks up an adapter for every `bytes`
+        parameter, but not for a `bytearray`.
+        """
         self.pending: list[LogEntry] = []
-        """This turn's writes so far."""
+        """Writes of the current turn that have not been committed yet."""
         self.last_sequence = released_sequence
         self.released_sequence = released_sequence
-        """Everything up to here is in SSTables."""
+        """Sequence number of the last batch that has been flushed to an SSTable."""
         self.segment_bytes = 0
-        """Size of the segment now being written, which ends when the engine sets this to 0."""
+        """Size of the current segment. The engine resets it to 0 when it starts a new segment."""
         self._deleted_through = released_sequence
 
     def replay(self) -> Iterator[tuple[int, int, list[LogEntry]]]:
-        """Sequence, segment and writes of all turns that no SSTable covers, in order.
+        """Yield (sequence, segment, entries) for every unflushed batch, in order.
 
-        To be exhausted once, before any append. Raises as `read_log`.
+        Exhaust the iterator once, before the first `write`. Raises the same errors as `read_log`.
         """
         first: int | None = self._execute("SELECT min(sequence) FROM log").fetchone()[0]
         if first is not None:
@@ -78,7 +78,7 @@ class CommitLog:
             self.segment_bytes += len(batch)
 
     def write(self, segment: int) -> None:
-        """Insert this turn's writes as one row; none are pending then. Raises `sqlite3.Error`."""
+        """Insert the pending writes as one row and clear them. Raises `sqlite3.Error`."""
         sequence = self.last_sequence + 1
         batch = self._buffer
         _ENCODER.encode_into(self.pending, batch)
@@ -89,17 +89,17 @@ class CommitLog:
         self._database.wrote(len(batch))
 
     def release(self, through_sequence: int) -> None:
-        """An SSTable in the manifest covers the log up to here."""
+        """Record that an SSTable in the manifest covers the log up to `through_sequence`."""
         assert self.released_sequence <= through_sequence <= self.last_sequence
         self.released_sequence = through_sequence
 
     @property
     def has_garbage(self) -> bool:
-        """True while released batches are still to be deleted."""
+        """Whether any released batches still need to be deleted."""
         return self._deleted_through < self.released_sequence
 
     def delete_slice(self) -> None:
-        """Delete a bounded part of the released batches. Raises `sqlite3.Error`."""
+        """Delete a bounded slice of the released batches. Raises `sqlite3.Error`."""
         slice_bytes = 0
         for sequence, size in self._execute(_OLDEST, (self.released_sequence,)).fetchall():
             last, slice_bytes = sequence, slice_bytes + size
@@ -111,9 +111,9 @@ class CommitLog:
 
 
 def read_log(database: Database, after: int) -> Iterator[tuple[int, int, bytes]]:
-    """Sequence, segment and content of all batches after this one, in order.
+    """Yield (sequence, segment, batch) for every batch after sequence `after`, in order.
 
-    Raises `CorruptRecordError` on a damaged or missing batch, `sqlite3.Error`.
+    Raises `CorruptRecordError` if a batch is corrupt or missing, or `sqlite3.Error`.
     """
     expected = after + 1
     for sequence, segment, checksum, batch in database.execute(_REPLAY, (after,)):
@@ -130,7 +130,7 @@ def _batch_checksum(segment: int, sequence: int, batch: bytes | bytearray) -> in
 
 
 def decode_batch(batch: bytes, decoder: msgspec.msgpack.Decoder[Content]) -> Content:
-    """What one turn wrote. Raises `CorruptRecordError`."""
+    """Decode the writes of one turn. Raises `CorruptRecordError`."""
     try:
         return decoder.decode(batch)
     except msgspec.DecodeError as error:

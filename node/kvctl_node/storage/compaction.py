@@ -1,25 +1,25 @@
-"""Compaction: neighbouring SSTables become one, so that a read has few of them to ask.
+"""Size-tiered compaction, which merges adjacent SSTables so that reads check fewer of them.
 
-*Policy*: size-tiered. A table of up to `base_bytes` is of tier 0, and each tier is `fanout` times
-as large as the one before. All neighbouring tables of one tier, once there are `fanout` of them,
-become one table, usually of a higher tier; so a record is rewritten once per tier at most. When
-that is done is another matter (`housekeeping`).
+*Policy*: an SSTable of up to `base_bytes` is in tier 0, and each tier is `fanout` times as large as
+the previous one. When at least `fanout` adjacent SSTables are in the same tier, this *run* is
+merged into one SSTable, usually in a higher tier. A record is therefore rewritten at most once per
+tier. `maintenance` decides when a compaction starts.
 
-Only neighbours in age are merged, because "newest wins" between two tables must keep meaning what
-it meant: a merged table stands in the place of its run. For the same reason an older table counts
-as at least of the tier of any newer one.
+Only SSTables that are adjacent in age are merged, and the result takes the run's position in the
+age order, so "newest wins" gives the same results before and after. For the same reason, an older
+SSTable is never assigned a lower tier than a newer one.
 
-*Merge*: all tables of the run are read in key order, in step, the newest version of each key is
-kept, and the result is written as it comes: memory is bounded by a few blocks per table. Removal
-markers go when the run includes the oldest table of all: then nothing older is left for them to
-hide.
+*Merge*: the SSTables of the run are read in lockstep in key order, and the newest version of each
+key is streamed to the output, so memory is bounded by a few blocks per SSTable. Removal markers are
+discarded if the run includes the oldest SSTable, because nothing older is left for them to hide.
 
-*Salvage*: a damaged table is written anew, as a run of one. What can still be read is kept
-(`table_reader`). What cannot is a hole. There the new table gets a removal marker for each key of
-the tables beneath, if by its Bloom filter the damaged one may have held it as well: else old
-versions would come back, and keys that were removed. One key in six hundred of the others, by
-default, is hidden needlessly, and comes back from its replicas. The tables beneath are only read.
-The result may take the damaged one's place only once what it lost is given up (`housekeeping`).
+*Salvage*: a corrupt SSTable is rewritten as a run of one. Readable records are kept
+(`sstable.scanner`), and each unreadable span is a *hole*. For every key of an older SSTable that
+falls into a hole and matches the corrupt SSTable's Bloom filter, the output gets a removal marker.
+Otherwise, overwritten versions and removed keys would reappear. With the default settings, one in
+600 of the other keys is hidden unnecessarily, and is restored from other replicas. The older
+SSTables are not modified. The output may replace the corrupt SSTable only after the node has
+abandoned the lost data (`maintenance`).
 """
 
 from __future__ import annotations
@@ -40,16 +40,16 @@ from kvctl_node.storage.sstable.writer import Span, build_table
 
 
 class Merged(NamedTuple):
-    """What a merge made of a run of tables."""
+    """The SSTable that a compaction produced, and the run that it replaces."""
 
     run: Sequence[SSTable]
     table: SSTable
     lost_partitions: frozenset[int]
-    """Where something of the run could not be read."""
+    """Token ranges in which part of the run was unreadable."""
 
 
 def tier_of(file_bytes: int, base_bytes: int, fanout: int) -> int:
-    """0 up to `base_bytes`, 1 up to `fanout` times that, and so on."""
+    """Return the tier of an SSTable: 0 up to `base_bytes`, 1 up to `fanout` times that, etc."""
     tier, bound = 0, base_bytes
     while file_bytes > bound:
         tier, bound = tier + 1, bound * fanout
@@ -59,14 +59,15 @@ def tier_of(file_bytes: int, base_bytes: int, fanout: int) -> int:
 def choose_run(
     tables: Sequence[SSTable], *, base_bytes: int, fanout: int, patience: int = 1
 ) -> Sequence[SSTable]:
-    """The tables to merge next, of the lowest tier that is due; none if there is nothing to do.
+    """Return the next run to compact, from the lowest tier that is due, or an empty list.
 
-    All are newest first. Runs of fewer than `patience` times `fanout` tables are passed over.
+    `tables` and the result are ordered newest first. Runs of fewer than `backlog_factor * fanout`
+    SSTables are skipped.
     """
     sizes = (table.description.file_bytes for table in tables)
     tiers = accumulate((tier_of(size, base_bytes, fanout) for size in sizes), max)
-    for _, neighbours in groupby(zip(tiers, tables, strict=True), key=itemgetter(0)):
-        run = [table for _, table in neighbours]
+    for _, adjacent in groupby(zip(tiers, tables, strict=True), key=itemgetter(0)):
+        run = [table for _, table in adjacent]
         if len(run) >= patience * fanout:
             return run
     return []
@@ -80,40 +81,44 @@ def compact(
     bloom_bits_per_key: int,
     on_step: OnStep,
 ) -> Merged:
-    """Merge tables, newest first, into a new one. Raises `sqlite3.Error`, `OSError`.
+    """Merge a run of SSTables, ordered newest first, into a new SSTable.
 
-    `beneath`: for a salvage, the older tables.
+    For a salvage, `older_tables` lists the SSTables that are older than the corrupt one. Raises
+    `sqlite3.Error` or `OSError`.
     """
     newest, oldest = run[0].description, run[-1].description
     span = Span(oldest.first_segment, newest.last_segment, newest.last_sequence)
     bloom = BloomFilter.for_keys(
         sum(table.description.row_count for table in run), bloom_bits_per_key
     )
-    readers = [TableReader(table) for table in reversed(run)]
-    older = [TableReader(table) for table in beneath]
-    batches = merge(readers, older, keep_markers=oldest.first_segment > 1)
+    scanners = [TableReader(table) for table in reversed(run)]
+    older_scanners = [TableReader(table) for table in beneath]
+    batches = merge(scanners, older_scanners, keep_markers=oldest.first_segment > 1)
     table = build_table(
         directory, table_id, span, batches, bloom, work="compaction", on_step=on_step
     )
-    lost = frozenset[int]().union(*(reader.lost_partitions for reader in readers))
+    lost = frozenset[int]().union(*(scanner.lost_partitions for scanner in scanners))
     return Merged(run, table, lost)
 
 
 def merge(
     readers: Sequence[TableReader], beneath: Sequence[TableReader], *, keep_markers: bool
 ) -> Iterator[Batch]:
-    """The newest version of every key, in order. The tables are read oldest first.
+    """Yield batches with the newest version of every key, in key order.
 
-    What the holes of the oldest hide of the tables `beneath` it gets a removal marker.
+    `scanners` must be ordered oldest first. Keys of `older_scanners` that are hidden by a hole in
+    `scanners[0]` get a removal marker.
     """
-    while unread := [reader.places[-1] for reader in (*beneath, *readers) if reader.read_ahead()]:
-        # Up to the least of the last places read, every table's entries are in memory.
-        bound = min(unread)
-        older = sorted(place for reader in beneath for place, _ in reader.take(bound))
-        newest = dict.fromkeys(filter(readers[0].hides, older), DROPPED_PAYLOAD)
-        for reader in readers:
-            newest.update(reader.take(bound))
-        places = sorted(newest)
+    while last_keys := [
+        scanner.places[-1] for scanner in (*beneath, *readers) if scanner.read_ahead()
+    ]:
+        # Every scanner has buffered its entries up to the smallest of the last keys read.
+        bound = min(last_keys)
+        older_keys = sorted(sort_key for scanner in beneath for sort_key, _ in scanner.take(bound))
+        newest = dict.fromkeys(filter(readers[0].hides, older_keys), DROPPED_PAYLOAD)
+        for scanner in readers:
+            newest.update(scanner.take(bound))
+        sort_keys = sorted(newest)
         if not keep_markers:
-            places = [place for place in places if newest[place] != DROPPED_PAYLOAD]
-        yield places, [newest[place] for place in places]
+            sort_keys = [sort_key for sort_key in sort_keys if newest[sort_key] != DROPPED_PAYLOAD]
+        yield sort_keys, [newest[sort_key] for sort_key in sort_keys]

@@ -1,10 +1,10 @@
-"""Every place at which a crash leaves the disk in a state of its own.
+"""Named steps at which a crash leaves the disk in a distinct state.
 
-The engine calls its `on_step` hook with these names as it passes them. In a running node the hook
-does nothing unless a fault of the disk was injected (`kvctl_node.runtime.faults.host_faults`).
-The crash tests install one that kills the process at the named step, then reopen the directory and
-demand every committed record. A step is called through `CrashPoint`, so that a new one cannot be
-added without being tested.
+The engine calls its `on_step` hook as it passes each step. In a running node, the hook does nothing
+unless a disk fault has been injected (`kvctl_node.runtime.faults.host_faults`). The crash tests
+install a hook that kills the process at a given step, then reopen the directory and check that
+every committed record is present. Steps are members of `CrashPoint` so that the tests cover each
+new one automatically.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from enum import StrEnum
 
 
 class CrashPoint(StrEnum):
-    """A named step of the engine, in the order a write passes them."""
+    """A step of the storage engine. Members are listed in the order that a write reaches them."""
 
     COMMIT_STARTED = "commit.started"
     COMMITTED = "commit.done"
@@ -33,4 +33,4 @@ class CrashPoint(StrEnum):
 
 
 OnStep = Callable[[CrashPoint], None]
-"""Called on the loop's thread or the background thread, wherever the step happens."""
+"""Hook called at each step, on the thread that performs the step (event loop or background)."""

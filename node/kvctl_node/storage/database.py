@@ -1,24 +1,24 @@
-"""The node's database file, `data.sqlite`: commit log, manifest and metadata in one place.
+"""The node's database file, `data.sqlite`, which holds the commit log, manifest and metadata.
 
-It is one SQLite database, so that a single transaction makes a turn durable, and a single
-transaction replaces SSTables in the manifest. It is opened by one connection, on the loop's thread,
-with `locking_mode=EXCLUSIVE`:
+They share one SQLite database so that a single transaction can make a turn durable, or replace
+SSTables in the manifest. The database has one connection, on the event loop thread, with
+`locking_mode=EXCLUSIVE`. This has two benefits:
 
-* no other process can write or checkpoint it. SQLite up to 3.51.2 can corrupt a database when two
-  connections race to reset the write-ahead log; with one connection there is no race;
-* the index of the write-ahead log lives in ordinary memory and no file lock is taken per
-  transaction, which makes a small commit twice as quick (measured: 6 instead of 13 µs).
+* No other process can write or checkpoint the database. SQLite up to 3.51.2 can corrupt a database
+  when two connections race to reset the write-ahead log (WAL).
+* The WAL index lives in heap memory and no file lock is taken per transaction, which makes a small
+  commit twice as fast (measured: 6 µs instead of 13 µs).
 
-That lock is a POSIX lock, which a process loses when it closes *any* descriptor of the file. So
-nothing else in the process may open `data.sqlite` while it is held. Without the lock, a program
-that looks into the database takes itself for its last user, and removes the write-ahead log.
+The lock is a POSIX lock, which a process loses when it closes *any* descriptor of the file. Nothing
+else in the process may therefore open `data.sqlite` while the lock is held. Without the lock,
+another program that opens the database would consider itself the last user and delete the WAL.
 
-Write-ahead log: automatic checkpoints are off, since one would land inside some turn's commit.
-Housekeeping runs them between turns, after the background thread has synced the log, which halves
-the stall (measured for 4 MiB: 8 ms becomes 4).
+Automatic checkpoints are disabled because they would run during a commit. `maintenance` runs them
+between turns, after a background thread has synced the WAL, which halves the stall (measured for 4
+MiB: 4 ms instead of 8 ms).
 
-`durability = "os"` is synchronous=NORMAL: a commit is in the operating system's hands and survives
-the end of the process; `"fsync"` is FULL: it is on the medium and survives a power loss.
+`durability = "os"` sets synchronous=NORMAL: a commit is handed to the operating system and survives
+a process crash. `"fsync"` sets FULL: a commit reaches stable storage and survives a power failure.
 """
 
 from __future__ import annotations
@@ -45,13 +45,14 @@ PAGE_BYTES = 4096
 WAL_SUFFIX = "-wal"
 WAL_BYTES_KEPT = 16 * 1024 * 1024
 TRANSACTION_OVERHEAD_BYTES = 2 * PAGE_BYTES
-"""About what a transaction adds to the write-ahead log beside its own data."""
+"""Approximate number of bytes that a transaction adds to the WAL in addition to its data."""
 _WRITE_VERSION_AT, _WRITE_VERSION = 18, 2
-"""Where the header says how the file is written. SQLite only reads a file of a later version."""
+"""Offset and value of the header's write version. SQLite treats a higher version as read-only."""
 
 STRICT_SINCE = (3, 37)
-"""The SQLite that began to know strict tables, in which its own check finds values of a wrong type.
-An earlier one gets the same tables without that."""
+"""First SQLite version with STRICT tables, whose integrity check detects values of the wrong type.
+Earlier versions get the same tables without STRICT.
+"""
 
 HINTS_TABLE = """CREATE TABLE hints (
     target     TEXT NOT NULL,
@@ -101,35 +102,36 @@ CREATE TABLE bloom (
 
 
 class Database:
-    """The one connection to `data.sqlite`."""
+    """The only connection to `data.sqlite`."""
 
     def __init__(
         self, path: Path, durability: str, formats: Collection[int] = (FORMAT_VERSION,)
     ) -> None:
-        """Open or create it. `formats`: the data formats that it may have.
+        """Open or create the database. `formats` lists the acceptable data formats.
 
-        Raises `DataFormatError`, `CorruptRecordError`, and what `opening_error` puts into words.
+        Raises `DataFormatError`, `CorruptRecordError`, or an error that `translate_open_error`
+        accepts.
         """
         self.path = path
         self.wal_path = path.with_name(path.name + WAL_SUFFIX)
         self.connection = sqlite3.connect(path, isolation_level=None, timeout=1.0)
         self.execute = self.connection.execute
         self.cursor = self.connection.cursor()
-        """For the statement of every commit: making a cursor takes a tenth of a small one."""
+        """Cursor shared by all commits. Creating a cursor would add 10% to a small commit."""
         self.unchecked_bytes = 0
-        """Estimate of what was written to the write-ahead log since the last checkpoint."""
+        """Estimated number of bytes written to the WAL since the last checkpoint."""
         self.notes: list[tuple[str, Sequence[bytes | str | int]]] = []
-        """Statements that belong to the turn, each with its values; the next commit runs them."""
-        with ExitStack() as unfinished:
-            unfinished.callback(self.connection.close)
-            write_version = _write_version(path)  # before the first statement takes the lock
+        """(SQL, parameters) pairs queued in this turn, to be executed by the next commit."""
+        with ExitStack() as cleanup:
+            cleanup.callback(self.connection.close)
+            write_version = _write_version(path)  # Must precede the first statement's lock.
             self._configure(durability)
             _, frames, _ = self.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
             self.lost_its_tail = frames >= 0 and has_unreplayed_commits(self.wal_path, frames)
-            """Whether the write-ahead log was damaged, and replayed only up to there."""
+            """Whether the WAL was corrupt, so that SQLite replayed only part of it."""
             self.format: int = self.execute("PRAGMA user_version").fetchone()[0]
             self._check(formats, write_version)
-            unfinished.pop_all()
+            cleanup.pop_all()
 
     def _configure(self, durability: str) -> None:
         for pragma in (
@@ -143,7 +145,7 @@ class Database:
             "cache_size = -4096",
             "mmap_size = 0",
             "temp_store = MEMORY",
-            # Where SQLite is built to overwrite what is deleted, that would double the log's cost.
+            # Some SQLite builds overwrite deleted data by default, which doubles the log's cost.
             "secure_delete = OFF",
         ):
             self.execute(f"PRAGMA {pragma}")
@@ -158,9 +160,9 @@ class Database:
                 f"format {FORMAT_VERSION}; the file is corrupt or was written by another version",
                 hint="use the version of kvctl that wrote the file",
             )
-        verdict = self.execute("PRAGMA quick_check(1)").fetchone()[0]
-        if verdict != "ok":
-            raise CorruptRecordError(f"{self.path} is corrupt: {verdict.splitlines()[-1]}")
+        check_result = self.execute("PRAGMA quick_check(1)").fetchone()[0]
+        if check_result != "ok":
+            raise CorruptRecordError(f"{self.path} is corrupt: {check_result.splitlines()[-1]}")
         if write_version > _WRITE_VERSION:
             raise CorruptRecordError(f"{self.path} is corrupt: its header marks it as read-only")
         if is_new:
@@ -170,29 +172,29 @@ class Database:
             )
 
     def wrote(self, data_bytes: int) -> None:
-        """Account for a transaction that wrote about this much."""
+        """Add a transaction of about `data_bytes` to the estimated size of the WAL."""
         self.unchecked_bytes += data_bytes + TRANSACTION_OVERHEAD_BYTES
 
     def write_notes(self) -> None:
-        """Run the turn's notes, in their order. They are kept until it is committed."""
-        for sql, notes in groupby(self.notes, key=itemgetter(0)):
-            self.connection.executemany(sql, [values for _, values in notes])
+        """Execute the pending statements in order. The caller clears them after the commit."""
+        for sql, statements in groupby(self.notes, key=itemgetter(0)):
+            self.connection.executemany(sql, [values for _, values in statements])
 
     @contextmanager
     def transaction(self, data_bytes: int = 0) -> Iterator[None]:
-        """All of the block, or none of it. Raises whatever the block does."""
+        """Run the `with` block in a transaction, rolling back if the block raises."""
         with self.connection:
             self.execute("BEGIN IMMEDIATE")
             yield
         self.wrote(data_bytes)
 
     def checkpoint(self) -> None:
-        """Copy the write-ahead log into the database file. Raises `sqlite3.Error`."""
+        """Copy the WAL into the database file. Raises `sqlite3.Error`."""
         self.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
         self.unchecked_bytes = 0
 
     def close(self) -> None:
-        """Checkpoint and close; an open transaction is rolled back."""
+        """Checkpoint and close the database, rolling back any open transaction."""
         try:
             self.cursor.close()
             self.connection.close()
@@ -201,14 +203,14 @@ class Database:
 
 
 def _write_version(path: Path) -> int:
-    """What the header says; 0 in a new file. Raises `OSError`."""
+    """Return the write version from the file header, or 0 for a new file. Raises `OSError`."""
     with path.open("rb") as file:
         file.seek(_WRITE_VERSION_AT)
         return int.from_bytes(file.read(1))
 
 
 def table_sql(sql: str) -> str:
-    """Statements that make strict tables, as the SQLite at hand understands them."""
+    """Remove STRICT from CREATE TABLE statements if this SQLite version does not support it."""
     if sqlite3.sqlite_version_info >= STRICT_SINCE:
         return sql
     return sql.replace(", STRICT", "").replace(" STRICT", "")
@@ -217,14 +219,16 @@ def table_sql(sql: str) -> str:
 def opening_error(
     error: sqlite3.Error | UnicodeDecodeError | TypeError, path: Path
 ) -> StorageError:
-    """`storage_error` for what goes wrong while a database or a data directory is opened.
+    """Convert an error from opening a database or data directory to a `StorageError`.
 
-    The statements there are fixed: where SQLite does not understand one, what it speaks of is gone.
-    An error without a code is Python's own, about a value that is no text or of a wrong type. The
-    second happens only where tables are not strict.
+    The statements that run at startup are fixed, so a generic SQL error means that a table or
+    column is missing. An error without an SQLite code comes from Python, and means that a value is
+    not valid text or has the wrong type. Wrong types can occur only in tables that are not STRICT.
     """
-    is_early = sqlite3.sqlite_version_info < STRICT_SINCE
-    if is_early and str(error).endswith(('near ",": syntax error', 'near "STRICT": syntax error')):
+    is_old_sqlite = sqlite3.sqlite_version_info < STRICT_SINCE
+    if is_old_sqlite and str(error).endswith(
+        ('near ",": syntax error', 'near "STRICT": syntax error')
+    ):
         needed = ".".join(map(str, STRICT_SINCE))
         return DataDirectoryError(
             f"{path} was written with SQLite {needed} or later, but this Python has SQLite "
@@ -241,7 +245,7 @@ def opening_error(
 
 
 def storage_error(error: sqlite3.Error | UnicodeDecodeError | OSError, doing: str) -> StorageError:
-    """The `StorageError` that says what an SQLite error means for the node."""
+    """Convert an SQLite or I/O error to the matching `StorageError` subclass."""
     code: Any = getattr(error, "sqlite_errorcode", None)
     primary = code & 0xFF if isinstance(code, int) else None
     if primary == sqlite3.SQLITE_FULL:

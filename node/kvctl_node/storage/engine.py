@@ -1,10 +1,10 @@
-"""The storage engine: a durable, sorted map (partition, key) → Record, on SQLite.
+"""The storage engine: a durable, sorted map from (partition, key) to `Record`, on SQLite.
 
-This file is the path of a write and of a read; `kvctl_node.storage` tells the story and names the
-files that hold each part.
+This module contains the read and write paths. See `kvctl_node.storage` for an overview.
 
-Caller's duties: one thread; `commit` at the end of every turn, and end the process if it raises;
-`maintain` after it. Everything written in a turn becomes durable together, or not at all.
+The caller must use the engine from one thread, call `commit` at the end of every turn, exit the
+process if `commit` raises, and call `maintain` afterward. A turn's writes become durable
+atomically.
 """
 
 from __future__ import annotations
@@ -38,15 +38,19 @@ from kvctl_node.storage.sstable.record_codec import ABSENT
 from kvctl_node.storage.sstable.table_set import TABLES_DIRECTORY, TableSet
 
 SEGMENT_BYTES_FACTOR = 4
-"""A log segment this many times the memtable limit is cut even if its memtable is small: a key that
-is overwritten for ever must not make the log grow for ever."""
+"""A log segment is closed at this multiple of the memtable limit even if its memtable is small, so
+that repeatedly overwriting one key cannot make the log grow without bound.
+"""
 PARTITIONS = "storage.partitions"
-"""Metadata: the number of partitions the directory was made with."""
+"""Metadata key for the number of token ranges that the directory was created with."""
 SETTLE_LOOK_S = 0.0005
 
 
 class SqliteStorageEngine:
-    """The `StorageEngine` of a node, which says what its methods promise. Made by `open`."""
+    """The `StorageEngine` implementation that real nodes use. Create it with `open`.
+
+    The methods are documented in `kvctl_node.ports.StorageEngine`.
+    """
 
     def __init__(
         self,
@@ -58,25 +62,27 @@ class SqliteStorageEngine:
         free_bytes: Callable[[], int],
         on_step: OnStep | None,
     ) -> None:
-        """Reads the manifest and replays the commit log. Raises `StorageError`, `sqlite3.Error`."""
+        """Read the manifest and replay the commit log. Raises `StorageError` or `sqlite3.Error`."""
         self._config = config
         self._resources = ExitStack()
-        """What is closed with the engine."""
+        """Resources to release when the engine closes."""
         self._free_bytes = free_bytes
         self.mark = mark
-        """Also tells whether the directory is still in its place."""
+        """The commit marker, which also detects that the data directory was moved or deleted."""
         self.database = database
         self.on_step = on_step
-        """Told of each step, while somebody wants to know (`crash_points`)."""
+        """Optional hook that is called at each crash point (`crash_points`)."""
         self._failed = False
         metadata, conflicts = Metadata(database), ConflictedKeys(database)
         self.metadata, self.set_metadata = metadata.get, metadata.set
         self.conflicted, self.note_conflict = conflicts.keys, conflicts.note
         self._is_synced = False
-        """Whether this turn must survive a power loss."""
+        """Whether this turn's commit must survive a power failure."""
         self.hints = SqliteHintQueues(database)
         self.tables = TableSet(directory / TABLES_DIRECTORY, database)
-        """Who looks after the store may look at its tables, its database and its housekeeping."""
+        """The SSTables. Public, like `database` and `maintenance`, so that callers can inspect
+        them.
+        """
         released_segment, released_sequence = self.tables.released
         self._log = CommitLog(database, released_sequence)
         self._pending = self._log.pending
@@ -94,14 +100,16 @@ class SqliteStorageEngine:
         self._active = Memtable(released_segment + 1)
         self._replay()
         self._has_room = self._find_room()
-        """As of the last look."""
+        """Whether the disk and the commit log had space at the last check."""
         self.disk_doubt = mark.doubt(
             self.metadata(NOTED_INODE),
             self._log.last_sequence,
             lost_its_tail=database.lost_its_tail,
         )
-        """Why the disk may not be the one that stopped here (`disk_mark`); "" if it is. The next
-        commit makes it the node's own: it must be the one that notes what follows."""
+        """Why the disk may be stale (`commit_marker`), or "" if it is current. The next commit
+        marks the disk as current, so the caller must record any consequences, such as a rebuild, in
+        that commit.
+        """
         self.set_metadata(NOTED_INODE, mark.inode)
 
     @classmethod
@@ -114,11 +122,14 @@ class SqliteStorageEngine:
         on_step: OnStep | None = None,
         free_bytes: Callable[[], int] | None = None,
     ) -> SqliteStorageEngine:
-        """Open, or create, the store in `directory`, and recover what was committed.
+        """Open or create the store in `directory`, and recover all committed writes.
 
-        `partitions` is fixed for a directory's life. `on_step` and `free_bytes` (free disk space)
-        are for tests. Raises `DataDirectoryError` (in use, unusable, of a newer format),
-        `CorruptRecordError` (its database is damaged: rebuild the node), `StorageError`.
+        `partitions` cannot change once the directory exists. `on_step` and `free_bytes` (free disk
+        space) are hooks for tests and fault injection.
+
+        Raises `DataDirectoryError` if the directory is in use, inaccessible or in a newer format,
+        `CorruptRecordError` if the database is corrupt and the node must be rebuilt, or another
+        `StorageError`.
         """
         try:
             (directory / TABLES_DIRECTORY).mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -130,14 +141,14 @@ class SqliteStorageEngine:
         with ExitStack() as resources:
             resources.callback(os.close, lock_directory(directory))
             try:
-                mark = DiskMark.open(directory)
-                resources.callback(mark.close)
+                marker = DiskMark.open(directory)
+                resources.callback(marker.close)
                 database = Database(directory / DATABASE_FILE, config.durability)
                 resources.callback(database.close)
                 engine = cls(
                     directory,
                     config,
-                    mark,
+                    marker,
                     database,
                     free_bytes=free_bytes or (lambda: free_disk_bytes(directory)),
                     on_step=on_step,
@@ -159,7 +170,7 @@ class SqliteStorageEngine:
             self.on_step(point)
 
     def _replay(self) -> None:
-        """Rebuild the memtables: the segments of the log that no SSTable covers."""
+        """Rebuild the memtables from the commit log segments that have not been flushed."""
         for sequence, segment, entries in self._log.replay():
             if segment != self._active.segment:
                 if segment != self._active.segment + 1 or not self._active.entries:
@@ -169,12 +180,12 @@ class SqliteStorageEngine:
                 self._active.put(partition, key, record)
 
     def _claim_partitions(self, partitions: int) -> None:
-        made_with = self.metadata(PARTITIONS)
-        if made_with is None:
-            self.set_metadata(PARTITIONS, str(partitions).encode())  # durable with the first turn
-        elif int(made_with) != partitions:
+        stored = self.metadata(PARTITIONS)
+        if stored is None:
+            self.set_metadata(PARTITIONS, str(partitions).encode())  # Committed by the first turn.
+        elif int(stored) != partitions:
             raise DataDirectoryError(
-                f"the data was written with partitions = {int(made_with)}, but the configuration "
+                f"the data was written with partitions = {int(stored)}, but the configuration "
                 f"has {partitions}",
                 hint="restore the original setting; it cannot be changed after the cluster is "
                 "created",
@@ -242,27 +253,27 @@ class SqliteStorageEngine:
         self._is_synced = True
 
     def commit(self) -> None:
-        """Make the turn durable: one transaction, one log row. Raises `StorageError`.
+        """Make the turn's writes durable as one log row in one transaction.
 
-        After an error the engine refuses further commits: what is in memory is no longer what is
-        on disk, and only a restart brings them together.
+        Raises `StorageError` on failure. The engine then rejects further commits, because memory
+        and disk have diverged and only a restart reconciles them.
         """
-        notes = self.database.notes
-        if not (self._pending or notes):
+        statements = self.database.notes
+        if not (self._pending or statements):
             return
         if self._failed:
             raise StorageError(
                 "the storage engine cannot accept writes because an earlier commit failed"
             )
-        on_step = self.on_step  # asked here: nearly always nobody wants to know
+        on_step = self.on_step  # Checked inline because the hook is almost always unset.
         if on_step is not None:
             on_step(CrashPoint.COMMIT_STARTED)
         try:
-            if notes:
+            if statements:
                 with self.database.transaction():
                     self.database.write_notes()
                     self._log.write(self._active.segment)
-                notes.clear()
+                statements.clear()
                 self.hints.on_committed()
             else:
                 self._log.write(self._active.segment)
@@ -283,7 +294,7 @@ class SqliteStorageEngine:
             self._rotate(self._log.last_sequence)
 
     def _rotate(self, last_sequence: int) -> None:
-        """Freeze the active memtable and begin a new one, and with it a new log segment."""
+        """Freeze the active memtable, and start a new memtable and log segment."""
         full = self._active
         full.last_sequence, full.log_bytes = last_sequence, self._log.segment_bytes
         self._active = Memtable(full.segment + 1)
@@ -291,20 +302,23 @@ class SqliteStorageEngine:
         self.housekeeping.freeze(full)
 
     def accepts_writes(self) -> bool:
-        return self._has_room and len(self._frozen) < self._config.frozen_memtables_max
+        """Return False to apply backpressure when space is low or flushes have fallen behind."""
+        flush_backpressure = len(self._frozen) >= self._config.frozen_memtables_max
+        return self._has_room and not flush_backpressure
 
-    # ------------------------------------------------------------ housekeeping
+    # ------------------------------------------------------------ maintenance
 
     def maintain(self) -> bool:
-        """A bounded slice of housekeeping; True if more could be done right now.
+        """Run a bounded slice of maintenance. Return True if more work is ready.
 
-        A full disk does not raise: it stands in `stats().background_error` and is tried again.
+        A full disk does not raise an error. It is reported in `stats().background_error`, and the
+        work is retried.
         """
         self._has_room = self._find_room()
         return self.housekeeping.run_slice()
 
     def _find_room(self) -> bool:
-        """Whether there is room for more writes, on the disk and in the commit log."""
+        """Return whether both the disk and the commit log have space for more writes."""
         try:
             is_full = self._free_bytes() < self._config.disk_reserve_bytes
         except OSError:
@@ -317,15 +331,16 @@ class SqliteStorageEngine:
         return self._log.segment_bytes + sum(memtable.log_bytes for memtable in self._frozen)
 
     def freeze_memtable(self) -> None:
-        """Send everything committed so far on its way into an SSTable. Not within a turn."""
+        """Queue all committed writes for flushing to an SSTable. Call only between turns."""
         assert not self._pending
         if self._active.entries:
             self._rotate(self._log.last_sequence)
 
     def settle(self, timeout_s: float) -> bool:
-        """Block until no housekeeping is left; False if the time is over first. Not for a loop.
+        """Block until all maintenance is done. Return False if the timeout expires first.
 
-        What waits for a quiet time is done now.
+        Compactions that would wait for a pause in writes start immediately. Do not call this from
+        the event loop.
         """
         deadline_s = monotonic() + timeout_s
         while not self.housekeeping.is_idle():
@@ -336,10 +351,10 @@ class SqliteStorageEngine:
         return True
 
     def stats(self) -> StorageStats:
-        """Figures for status and metrics.
+        """Return statistics for status reports and metrics.
 
-        `keys_estimate` counts a key once per place that holds it: an upper bound, exact when
-        nothing was overwritten or dropped since the last compaction of everything.
+        `keys_estimate` counts a key once for each memtable or SSTable that holds it. It is an upper
+        bound, and is exact if nothing was overwritten or dropped since the last full compaction.
         """
         memtables = [self._active, *self._frozen]
         memtable_keys = sum(len(memtable.entries) for memtable in memtables)
@@ -367,7 +382,7 @@ class SqliteStorageEngine:
         )
 
     def check_invariants(self) -> None:
-        """Assert what must hold between turns: every log segment is in exactly one place."""
+        """Assert, between turns, that each log segment is in exactly one memtable or SSTable."""
         installed = [table.description for table in reversed(self.tables.newest_first)]
         segment = 0
         for description in installed:
@@ -382,7 +397,7 @@ class SqliteStorageEngine:
         assert sequences == sorted(sequences)
 
     def close(self) -> None:
-        """Abandon background work and release the files. What was not committed is lost."""
+        """Abort background jobs and close all files. Uncommitted writes are lost."""
         self.housekeeping.threads.stop()
         self.tables.close()
         self._resources.close()

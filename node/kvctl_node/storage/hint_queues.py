@@ -1,7 +1,7 @@
-"""Which keys are hinted, by target: the queues in which hints wait for their delivery.
+"""Per-target queues of the keys whose hints are waiting for delivery.
 
-The hints themselves are in the records. A queue is only an index of them, so a row is written once
-for each hint, and always at the end of its target's rows: it costs no page of its own.
+The hints themselves are stored in the records, and a queue is only an index. Each hint's row is
+written once, at the end of its target's rows, so consecutive hints share a database page.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from kvctl_node.storage.database import Database
 
 
 class SqliteHintQueues:
-    """The `HintQueues` of the SQLite engine, which says what its methods promise."""
+    """The SQLite implementation of `HintQueues`, which documents the methods."""
 
     def __init__(self, database: Database) -> None:
-        """Raises `sqlite3.Error`."""
+        """Load the highest hint number in use. Raises `sqlite3.Error`."""
         self._execute = database.execute
         self._notes = database.notes
         self._last: int = self._execute("SELECT ifnull(max(number), 0) FROM hints").fetchone()[0]
         self._removed: set[tuple[str, int]] = set()
-        """In this turn."""
+        """(target, number) of each hint removed in this turn."""
 
     def add(
         self, target: str, partition: int, key: bytes, *, size_bytes: int, since_ms: int
@@ -32,9 +32,9 @@ class SqliteHintQueues:
         return self._last
 
     def remove(self, target: str, number: int) -> None:
-        place = (target, number)
-        self._removed.add(place)
-        self._notes.append(("DELETE FROM hints WHERE target = ? AND number = ?", place))
+        hint_id = (target, number)
+        self._removed.add(hint_id)
+        self._notes.append(("DELETE FROM hints WHERE target = ? AND number = ?", hint_id))
 
     def page(self, target: str, after: int, limit: int) -> Sequence[HintedKey]:
         rows = self._execute(
@@ -52,5 +52,5 @@ class SqliteHintQueues:
         return [HintQueue(*row) for row in rows]
 
     def on_committed(self) -> None:
-        """The turn's changes are durable."""
+        """Reset the per-turn state after the turn's changes have been committed."""
         self._removed.clear()

@@ -1,37 +1,37 @@
-"""Housekeeping: what moves data from the commit log into SSTables and keeps both small.
+"""Scheduling of flushes, compactions, checkpoints and commit log cleanup.
 
-    memtable full ──▶ frozen ──▶ flush ──▶ a table more ──▶ log segment released, deleted in slices
+    memtable full ──▶ frozen ──▶ flush ──▶ new SSTable ──▶ log segment released, deleted in slices
                                               │
           ┌── compaction ◀── time to merge? ◀─┤
-          └──▶ one table in the place of many ┘──▶ their files unlinked
+          └──▶ one SSTable replaces several ──┘──▶ old files unlinked
 
-A flush and a compaction are alike: in the background a new table is made of older sources, a
-memtable or several tables; then one small transaction puts it in their place (`install`), and only
-then do the sources go. Background threads only ever make and remove SSTable files; all that
-touches the database is done here, on the loop's thread, by `run_slice` between turns, a bounded
-transaction at a time. What is to be done is always read off the state of the store, so work that
-failed is found due again.
+Flushes and compactions follow the same pattern. A background thread builds a new SSTable from a
+memtable or from several SSTables, one small transaction installs it, and only then are the sources
+discarded. Background threads only create and delete SSTable files. All database access happens on
+the event loop thread, in `run_slice` between turns, one bounded transaction at a time. Due work is
+always derived from the state of the store, so failed work is retried automatically.
 
-Order is what makes every crash harmless: a table is complete and durable before the manifest names
-it; its segment leaves the log, and its memtable leaves memory, only after that; a merged-away file
-is unlinked only once the manifest without it is on the medium.
+The order of these steps makes every crash harmless. An SSTable is complete and durable before the
+manifest lists it, and only then are its log segment and memtable released. The input files of a
+compaction are unlinked only after the manifest that omits them is on stable storage.
 
-**When tables are merged.** `compaction.choose_run` says which are due. They are merged
+**When compaction runs.** `compaction.choose_run` selects a run of SSTables, which is merged:
 
-* as soon as no memtable has filled for `QUIET_S`,
-* or, if writes do not pause, when the run has `PATIENCE` times as many tables as it needs, because
-  every table makes every read slower.
+* as soon as no memtable has filled for `QUIET_S`, or
+* under sustained writes, when the run has `COMPACTION_BACKLOG_FACTOR` times the minimum number of
+  SSTables, because each additional SSTable slows down every read.
 
-A merge costs more processor time than the flushes that made its tables. So a burst of writes is not
-slowed down by merging what it has just written. A long run costs no more per record than a short
-one. Larger stores delay compaction in the same way: Balmau et al., "SILK: Preventing Latency Spikes
-in Log-Structured Merge Key-Value Stores", USENIX ATC 2019.
+A compaction uses more CPU time than the flushes that created its inputs, so deferring it keeps a
+burst of writes fast. A long run costs no more per record than a short one. Larger stores defer
+compaction in the same way: Balmau et al., "SILK: Preventing Latency Spikes in Log-Structured Merge
+Key-Value Stores", USENIX ATC 2019.
 
-**Damage.** A damaged table is in quarantine; only the tables that are newer are still merged. It is
-*salvaged* at once: written anew, which tells what of it cannot be read any more, and that there is
-room for it. If something is lost, the new table is deleted again, and the owner learns in which
-partitions that is (`holes`). When it no longer counts there as one that knows, it gives them up
-(`forget_quarantined`). Then the table is salvaged once more, and this time replaced.
+**Corruption.** A corrupt SSTable is quarantined, and only newer SSTables are still compacted. It is
+*salvaged* (rewritten) immediately, which reveals the unreadable parts and proves that there is
+space for the result. If data was lost, the result is discarded and `corrupt_partitions` reports the
+affected token ranges. Once the node has stopped counting as authoritative for those ranges, it
+abandons the lost data (`discard_quarantined`). The SSTable is then salvaged again, and this time
+replaced.
 """
 
 from __future__ import annotations
@@ -56,15 +56,15 @@ from kvctl_node.storage.sstable.table_set import TableSet
 from kvctl_node.storage.sstable.writer import flush
 
 CHECKPOINT_BYTES = 8 * 1024 * 1024
-"""A checkpoint of this much takes 4 ms of processor time; rarer and larger ones stall longer."""
+"""A checkpoint of this size takes 4 ms of CPU time. Rarer, larger checkpoints stall for longer."""
 QUIET_S = 2.0
-"""A node has time to merge when no memtable has filled for this time."""
+"""Compaction starts once no memtable has filled for this long."""
 PATIENCE = 3
-"""A run this many times as long as it has to be is merged at once."""
+"""A run with this multiple of the minimum number of SSTables is compacted even under write load."""
 
 
 class Housekeeping:
-    """Everything between a full memtable and a well-shaped set of tables."""
+    """Scheduler for the work that turns full memtables into a compact set of SSTables."""
 
     def __init__(
         self,
@@ -77,9 +77,9 @@ class Housekeeping:
         on_step: OnStep,
     ) -> None:
         self.threads = BackgroundThreads()
-        """Make and remove the files of the tables."""
+        """Background jobs, which create and delete SSTable files."""
         self.frozen: list[Memtable] = []
-        """Memtables waiting for their SSTable, oldest first. Readable, never changed."""
+        """Read-only memtables that are waiting to be flushed, oldest first."""
         self.flushes = self.compactions = 0
         self._config = config
         self._database = database
@@ -89,17 +89,17 @@ class Housekeeping:
         self._on_step = on_step
         self._quiet_at_s = float("-inf")
         self._unlisted: list[Path] = []
-        """Files of tables that no manifest names any more."""
+        """SSTable files that are not in the manifest and are waiting to be deleted."""
 
     def is_idle(self) -> bool:
-        """True when there is nothing left to do, now or in the background."""
-        waits = self.frozen or self._unlisted or self._log.has_garbage
-        return not waits and not self.compaction_due and self.threads.is_idle()
+        """Return whether no maintenance is due or running."""
+        has_backlog = self.frozen or self._unlisted or self._log.has_garbage
+        return not has_backlog and not self.compaction_due and self.threads.is_idle()
 
     def run_slice(self, *, hurry: bool = False) -> bool:
-        """Do one bounded piece of work; True if there may be more right now.
+        """Do one bounded piece of work. Return True if more work may be ready.
 
-        `hurry`: what waits for a quiet time is begun as well.
+        With `eager`, start compactions without waiting for a pause in writes.
         """
         self._begin_flush()
         self._begin_sync()
@@ -115,17 +115,18 @@ class Housekeeping:
         self._on_step(CrashPoint.LOG_SLICE_DELETED)
 
     def _in_background(self, point: CrashPoint) -> None:
-        """Background work has come this far."""
+        """Abort the background job if the engine is stopping, and otherwise report the step."""
         self.threads.check()
         self._on_step(point)
 
     # ------------------------------------------------------------ write-ahead log
 
     def _begin_sync(self) -> None:
-        """Sync the write-ahead log if it is long, so that the loop's checkpoint need not wait.
+        """Sync a large write-ahead log in the background, so that the checkpoint does not stall.
 
-        Also if there are files that the manifest does not name any more: once that is durable, they
-        go. In the background, because unlinking a large file takes milliseconds.
+        A sync also runs if there are obsolete SSTable files, which are deleted once the manifest
+        that omits them is durable. Unlinking a large file takes milliseconds, so the job does that
+        too.
         """
         if self._unlisted or self._database.unchecked_bytes >= CHECKPOINT_BYTES:
             self.threads.begin("sync", partial(self._sync, [*self._unlisted]), self._on_synced)
@@ -145,12 +146,12 @@ class Housekeeping:
     # ------------------------------------------------------------ flush
 
     def freeze(self, memtable: Memtable) -> None:
-        """Take over a full memtable; its last batch is committed."""
+        """Queue a full memtable for flushing. Its last batch must already be committed."""
         self.frozen.append(memtable)
         self._quiet_at_s = time.monotonic() + QUIET_S
 
     def _begin_flush(self) -> None:
-        """Flush the oldest frozen memtable; one at a time, so in order."""
+        """Start flushing the oldest frozen memtable. Flushes run one at a time, in order."""
         if self.frozen:
             self.threads.begin("flush", partial(self._flush, self.frozen[0]), self._on_flushed)
 
@@ -170,7 +171,7 @@ class Housekeeping:
 
     @property
     def compaction_due(self) -> bool:
-        """Whether tables are being merged, or are going to be without another write."""
+        """Whether a compaction or salvage is running, or will start without further writes."""
         return self._is_merging or bool(self._due_salvage() or self._due_run(1))
 
     @property
@@ -178,7 +179,7 @@ class Housekeeping:
         return self.threads.is_under_way("compaction") or self.threads.is_under_way("salvage")
 
     def _due_run(self, patience: int) -> Sequence[SSTable]:
-        """The tables to merge next; none if there is nothing to do."""
+        """Return the next run of SSTables to compact, or an empty sequence."""
         return choose_run(
             list(takewhile(lambda table: not table.damage, self._tables.newest_first)),
             base_bytes=self._config.memtable_bytes,
@@ -187,12 +188,15 @@ class Housekeeping:
         )
 
     def _begin_merge(self, *, hurry: bool) -> None:
-        """One at a time. A salvage goes first; while it fails, sound tables have their turn."""
-        damaged = self._due_salvage()
-        if damaged is not None and not self._is_merging:
+        """Start a salvage or a compaction, unless either is already running.
+
+        A salvage has priority, but intact SSTables are compacted between failed attempts.
+        """
+        corrupt = self._due_salvage()
+        if corrupt is not None and not self._is_merging:
             tables = self._tables.newest_first
-            beneath = tables[tables.index(damaged) + 1 :] if damaged.given_up else []
-            salvage = partial(self._merge, [damaged], beneath)
+            older_tables = tables[tables.index(corrupt) + 1 :] if corrupt.given_up else []
+            salvage = partial(self._merge, [corrupt], older_tables)
             self.threads.begin("salvage", salvage, self._on_salvaged)
         is_quiet = hurry or time.monotonic() >= self._quiet_at_s
         run = self._due_run(1 if is_quiet else PATIENCE)
@@ -200,7 +204,7 @@ class Housekeeping:
             self.threads.begin("compaction", partial(self._merge, run, []), self._on_merged)
 
     def _merge(self, run: Sequence[SSTable], beneath: Sequence[SSTable]) -> Merged:
-        """Background: merge tables, if there is room for the new one beside them."""
+        """Merge SSTables if the disk has space for the output. Runs in a background thread."""
         needed_bytes = sum(table.description.file_bytes for table in run)
         if self._free_bytes() - self._config.disk_reserve_bytes < needed_bytes:
             raise StorageFullError(
@@ -211,7 +215,7 @@ class Housekeeping:
         return compact(tables.directory, run, beneath, table_id, bits, self._in_background)
 
     def _on_merged(self, merged: Merged) -> None:
-        """Take a merged table, unless something is missing in it."""
+        """Install the output of a compaction, or discard it if an input was partly unreadable."""
         if merged.lost_partitions:
             self._unlisted.append(merged.table.path)
         else:
@@ -225,39 +229,44 @@ class Housekeeping:
             self._tables.answers.clear()
         self._on_step(CrashPoint.COMPACTION_INSTALLED)
 
-    # ------------------------------------------------------------ damage
+    # ------------------------------------------------------------ corruption
 
     def _due_salvage(self) -> SSTable | None:
-        """A damaged table whose holes are not known yet, or are given up."""
+        """Return a corrupt SSTable whose holes are still unknown or have been abandoned, if any."""
         for table in self._tables.damaged():
             if not table.holes or self._is_given_up(table):
                 return table
         return None
 
     def _is_given_up(self, damaged: SSTable) -> bool:
-        """The oldest goes first: holes can hide only those keys beneath them that can be read."""
+        """Return whether a corrupt SSTable's holes are abandoned and it is the oldest such table.
+
+        The oldest is salvaged first, because a hole can hide only those older keys that are
+        readable.
+        """
         return damaged.holes <= damaged.given_up and damaged is self._tables.damaged()[0]
 
     def _on_salvaged(self, merged: Merged) -> None:
-        [damaged] = merged.run
-        damaged.holes = merged.lost_partitions
-        if not damaged.holes or self._is_given_up(damaged):
+        [corrupt] = merged.run
+        corrupt.holes = merged.lost_partitions
+        if not corrupt.holes or self._is_given_up(corrupt):
             self._take(merged)
         else:
             self._unlisted.append(merged.table.path)
 
     def holes(self) -> frozenset[int] | None:
-        """Partitions in which something cannot be read; None while that is being found out."""
+        """Return the token ranges with unreadable data, or None while they are being determined."""
         holes = [table.holes for table in self._tables.damaged()]
         return frozenset[int]().union(*holes) if all(holes) else None
 
     def forget_quarantined(self, partitions: Collection[int]) -> None:
-        """Let go of what is damaged, after the turn's commit, if only these partitions lose by it.
+        """Abandon unreadable data, provided that all of it lies within `partitions`.
 
-        That holds for no table whose damage is found later: it may have writes from after now.
+        Takes effect after the turn's commit. It does not apply to SSTables that are found to be
+        corrupt later, because they may contain writes made after this call.
         """
-        given_up = frozenset(partitions)
-        known = [table for table in self._tables.damaged() if table.holes]
-        if all(table.holes <= given_up for table in known):
-            for table in known:
-                table.given_up = given_up
+        abandoned = frozenset(partitions)
+        examined = [table for table in self._tables.damaged() if table.holes]
+        if all(table.holes <= abandoned for table in examined):
+            for table in examined:
+                table.given_up = abandoned

@@ -1,18 +1,18 @@
-"""The memtable: the newest writes, in memory, in front of the SSTables.
+"""The memtable, which holds the newest writes in memory in front of the SSTables.
 
-Every write goes to the commit log and in here. When the memtable is full it is *frozen*, a new one
-takes its place, and a background thread writes the frozen one into an SSTable. Until that table is
-in the manifest the frozen memtable stays readable. The loop's thread never changes a frozen
-memtable, so the background thread reads it without a lock.
+Every write goes to both the commit log and the memtable. A full memtable is *frozen* and replaced
+by a new one, and a background thread flushes it to an SSTable. The frozen memtable stays readable
+until that SSTable is in the manifest. The event loop never modifies a frozen memtable, so the
+background thread reads it without a lock.
 
-    key -> Record, or None: a removal marker, which hides what older tables hold
+    key -> Record, or None: a removal marker, which hides the key in older SSTables
 
-Entries are found by key alone, since a key has one partition; so new keys go in, and many are
-looked for, in one step each. Order is made when somebody asks for it: a scan, and the flush, each
-put the keys into their partitions, and sort one partition at a time: sorting 60,000 keys at once
-would stall the loop for 50 ms.
+Entries are indexed by key alone, because a key determines its token range. A batch of keys can
+therefore be inserted or looked up in a single dict operation. Keys are sorted only on demand, by a
+scan or a flush, and one token range at a time: sorting 60,000 keys in one call would stall the
+event loop for 50 ms.
 
-Invariant: a memtable holds exactly the net effect of one segment of the commit log.
+Invariant: a memtable holds exactly the net effect of one commit log segment.
 """
 
 from __future__ import annotations
@@ -28,37 +28,38 @@ from kvctl_node.storage.sstable.block import place_of, places_of, position_of
 from kvctl_node.storage.sstable.record_codec import ABSENT, encode_payload
 
 ENTRY_OVERHEAD_BYTES = 320
-"""What CPython needs per entry beside the bytes of key and content: a Record, the headers of four
-bytes objects, the digest, and the entry's share of a dict and a list. The limit is on memory."""
+"""CPython's memory overhead per entry: a `Record`, four `bytes` headers, the digest, and the
+entry's share of a dict and a list. It is counted because the memtable limit applies to memory use.
+"""
 BATCH_ROWS = 128
 BATCH_BYTES = 256 * 1024
-"""So much at once is written into a table."""
+"""Target size of each batch that is written to an SSTable."""
 
 Batch = tuple[list[bytes], list[bytes]]
-"""Places in ascending order, and the payload of each."""
+"""Sort keys in ascending order, and their payloads."""
 
 
 class Memtable:
-    """The writes of one segment of the commit log."""
+    """The net effect of one commit log segment, held in memory."""
 
     def __init__(self, segment: int) -> None:
         self.segment = segment
         self.last_sequence = 0
-        """The last log batch it holds; set when it is frozen, and..."""
+        """Sequence number of the last log batch in this memtable. Set when it is frozen."""
         self.log_bytes = 0
-        """...the size of its segment of the log."""
+        """Size of this memtable's log segment. Set when it is frozen."""
         self.entries: dict[bytes, Record | None] = {}
-        """In the order in which the keys came, and..."""
+        """Records and removal markers by key, in insertion order."""
         self._partitions = array("I")
-        """...the partition of each."""
+        """Token range of each key, in the same order as `entries`."""
         self._in_order: dict[int, list[bytes]] = {}
-        """Partition → its keys, sorted, of the first `_ordered` keys; for scans."""
+        """Sorted keys of each token range, for scans. Covers the first `_sorted_count` entries."""
         self._ordered = 0
         self.memory_bytes = 0
-        """Estimate of the memory held."""
+        """Estimated memory use."""
 
     def put(self, partition: int, key: bytes, record: Record | None) -> None:
-        """Set the record of a key; None leaves a removal marker."""
+        """Set the record of a key, or a removal marker if `record` is None."""
         size = 0 if record is None else len(record.content) + len(record.recent)
         replaced = self.entries.get(key, ABSENT)
         if replaced is ABSENT:
@@ -70,70 +71,70 @@ class Memtable:
         self.entries[key] = record
 
     def put_new(self, placed: PlacedKeys, records: Sequence[Record]) -> None:
-        """Set the records of different keys, which it knows nothing of. HOT PATH."""
+        """Insert records for distinct keys that are not in this memtable yet. HOT PATH."""
         keys = placed.keys
         self._partitions.extend(placed.partitions)
         self.memory_bytes += ENTRY_OVERHEAD_BYTES * len(keys) + sum(map(len, keys))
-        self.memory_bytes += sum([len(one.content) + len(one.recent) for one in records])
+        self.memory_bytes += sum([len(record.content) + len(record.recent) for record in records])
         self.entries.update(zip(keys, records, strict=True))
         assert len(self.entries) == len(self._partitions)
 
     def may_hold(self, keys: Sequence[bytes]) -> set[int]:
-        """Which of these keys, by index, this memtable knows something of. HOT PATH."""
-        known = self.entries
-        if known.keys().isdisjoint(keys):
+        """Return the indexes of the `keys` that have an entry in this memtable. HOT PATH."""
+        entries = self.entries
+        if entries.keys().isdisjoint(keys):
             return set()
-        return {at for at, key in enumerate(keys) if key in known}
+        return {index for index, key in enumerate(keys) if key in entries}
 
     def may_have(self, partition: int, prefix: bytes) -> bool:
-        """Whether a key of the partition begins with `prefix`. On the loop's thread."""
+        """Return whether the token range has a key with `prefix`. Event loop thread only."""
         keys = self._sorted_keys(partition)
-        at = bisect_left(keys, prefix)
-        return at < len(keys) and keys[at].startswith(prefix)
+        index = bisect_left(keys, prefix)
+        return index < len(keys) and keys[index].startswith(prefix)
 
     def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, Record | None]]:
-        """Places from `start` up to `stop`, in order, with their records. On the loop's thread."""
+        """Yield (sort key, record) for the keys in [start, stop). Event loop thread only."""
         first, last = position_of(start), position_of(stop)
         for partition in range(first.partition, last.partition + 1):
             keys = self._sorted_keys(partition)
-            at = bisect_left(keys, first.key) if partition == first.partition else 0
+            begin = bisect_left(keys, first.key) if partition == first.partition else 0
             end = bisect_left(keys, last.key) if partition == last.partition else len(keys)
-            for key in keys[at:end]:
+            for key in keys[begin:end]:
                 yield place_of(partition, key), self.entries[key]
 
     def batches(self) -> Iterator[Batch]:
-        """Everything in order, encoded. On any thread, when frozen."""
-        of_partition = self._by_partition(0)
+        """Yield all entries in key order, encoded. Safe on any thread once frozen."""
+        keys_by_partition = self._by_partition(0)
         mean_bytes = self.memory_bytes // max(len(self.entries), 1) + 1
         rows = max(1, min(BATCH_ROWS, BATCH_BYTES // mean_bytes))
-        places: list[bytes] = []
+        sort_keys: list[bytes] = []
         payloads: list[bytes] = []
-        for partition in sorted(of_partition):
-            keys = sorted(of_partition.pop(partition))
-            for at in range(0, len(keys), rows):
-                part = keys[at : at + rows]
-                places += places_of(partition, part)
-                payloads += map(encode_payload, map(self.entries.__getitem__, part))
-                if len(places) >= rows:
-                    yield places, payloads
-                    places, payloads = [], []
-        yield places, payloads
+        for partition in sorted(keys_by_partition):
+            keys = sorted(keys_by_partition.pop(partition))
+            for offset in range(0, len(keys), rows):
+                chunk = keys[offset : offset + rows]
+                sort_keys += places_of(partition, chunk)
+                payloads += map(encode_payload, map(self.entries.__getitem__, chunk))
+                if len(sort_keys) >= rows:
+                    yield sort_keys, payloads
+                    sort_keys, payloads = [], []
+        yield sort_keys, payloads
 
     def _sorted_keys(self, partition: int) -> list[bytes]:
-        """What came since the last scan is put in order first: half a microsecond for each key."""
+        """Return a token range's keys in order. Sorting newly added keys costs 0.5 µs each."""
         if self._ordered < len(self.entries):
-            for other, new in self._by_partition(self._ordered).items():
+            for other, new_keys in self._by_partition(self._ordered).items():
                 keys = self._in_order.setdefault(other, [])
-                keys += new
+                keys += new_keys
                 keys.sort()
             self._ordered = len(self.entries)
         return self._in_order.get(partition, [])
 
     def _by_partition(self, first: int) -> dict[int, list[bytes]]:
-        """Partition → its keys, without the `first` ones of all."""
-        found: defaultdict[int, list[bytes]] = defaultdict(list)
+        """Group the keys by token range, omitting the `skip` keys that were inserted first."""
+        groups: defaultdict[int, list[bytes]] = defaultdict(list)
         for partition, key in zip(
             reversed(self._partitions[first:]), reversed(self.entries), strict=False
         ):
-            found[partition].append(key)
-        return found
+            groups[partition].append(key)
+        return groups

@@ -1,9 +1,10 @@
-"""What a node notes beside its records: small values, and which keys have siblings.
+"""Durable node state other than records: metadata values and the set of keys with siblings.
 
-Node metadata are a few durable values (identity, generation, actor epoch).
+Metadata consists of a few small values, such as the node's identity, generation and actor epoch.
 
-All of it is kept in memory; changes are notes of the turn (`Database.notes`). Each value carries a
-checksum, since a node that misreads its actor epoch could reuse a dot and lose a write.
+Everything is cached in memory, and changes are committed with the turn
+(`Database.pending_statements`). Each metadata value has a checksum, because a node that misreads
+its actor epoch could reuse a dot and lose a write.
 """
 
 from __future__ import annotations
@@ -15,10 +16,10 @@ from kvctl_node.storage.database import Database, table_sql
 
 
 class Metadata:
-    """Name → value."""
+    """A durable map from names to small values."""
 
     def __init__(self, database: Database) -> None:
-        """Reads everything. Raises `CorruptRecordError`, `sqlite3.Error`."""
+        """Load all values. Raises `CorruptRecordError` or `sqlite3.Error`."""
         self._notes = database.notes
         self._values: dict[str, bytes] = {}
         for name, value, checksum in database.execute("SELECT name, value, checksum FROM metadata"):
@@ -27,11 +28,11 @@ class Metadata:
             self._values[name] = value
 
     def get(self, name: str) -> bytes | None:
-        """The value of a name, None if it was never set."""
+        """Return the value of `name`, or None if it was never set."""
         return self._values.get(name)
 
     def set(self, name: str, value: bytes) -> None:
-        """Change a value, durably with the turn."""
+        """Set a value. The change becomes durable with the turn's commit."""
         if self._values.get(name) != value:
             self._values[name] = value
             row = (name, value, checksum_of(name, value))
@@ -39,13 +40,13 @@ class Metadata:
 
 
 class ConflictedKeys:
-    """Keys whose copy has more than one sibling: counted at the start without reading any record.
+    """The keys that have siblings, persisted so that startup can count them without a scan.
 
-    Only a change of a key's state is written; other puts cost nothing.
+    Only changes in a key's conflict state are written, so other puts cost nothing.
     """
 
     def __init__(self, database: Database) -> None:
-        """Reads the list, and begins one where there is none. Raises `sqlite3.Error`."""
+        """Load the keys, creating the table if it does not exist. Raises `sqlite3.Error`."""
         database.execute(
             table_sql(
                 "CREATE TABLE IF NOT EXISTS conflicts (key BLOB PRIMARY KEY) WITHOUT ROWID, STRICT"
@@ -55,7 +56,7 @@ class ConflictedKeys:
         self.keys: set[bytes] = {key for (key,) in database.execute("SELECT key FROM conflicts")}
 
     def note(self, key: bytes, *, conflicted: bool) -> None:
-        """The copy of a key got siblings, or lost them."""
+        """Record that a key has gained siblings or that its conflict was resolved."""
         if conflicted:
             self.keys.add(key)
             self._notes.append(("INSERT OR IGNORE INTO conflicts VALUES (?)", (key,)))
@@ -65,5 +66,5 @@ class ConflictedKeys:
 
 
 def checksum_of(name: str, value: bytes) -> int:
-    """The checksum of a value of the metadata."""
+    """Return the checksum of a metadata entry."""
     return crc32(value, crc32(name.encode()))

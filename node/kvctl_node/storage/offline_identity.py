@@ -1,8 +1,8 @@
-"""What the disk of a stopped node says of the node's past: generation and actor epoch.
+"""Reading the generation and actor epoch from the disk of a stopped node.
 
-It is read just before kvctl wipes the disk, and when kvctl rebuilds its registry. The registry may
-be out of date, since a running node can begin new actor epochs at any time. The node must not run,
-because a running node owns its database.
+kvctl reads them just before it wipes the disk, and when it rebuilds its registry. The registry
+alone may be out of date, because a running node can start a new actor epoch at any time. The node
+must be stopped, because a running node holds an exclusive lock on its database.
 """
 
 from __future__ import annotations
@@ -17,32 +17,33 @@ from kvctl_node.config.node_layout import DATABASE_FILE
 
 
 class PastIdentity(msgspec.Struct, frozen=True):
-    """The highest numbers a node used, as its disk has them."""
+    """The highest generation and actor epoch that a node has stored on its disk."""
 
     generation: int = 0
     actor_epoch: int = 0
 
 
 def read_past_identity(home: Path) -> PastIdentity | None:
-    """The numbers on a stopped node's disk; zeros if it never stored any; None if unreadable."""
+    """Return a stopped node's identity: zeros if none was stored, or None if it is unreadable."""
     if not (home / DATABASE_FILE).exists():
         return PastIdentity()
     try:
-        noted = read_metadata(home)
-        numbers = {name: int(noted.get(name, 0)) for name in ("generation", "actor_epoch")}
+        metadata = read_metadata(home)
+        numbers = {name: int(metadata.get(name, 0)) for name in ("generation", "actor_epoch")}
     except (sqlite3.Error, OSError, ValueError, TypeError):
         return None
     return PastIdentity(**numbers)
 
 
 def read_metadata(home: Path) -> dict[str, bytes]:
-    """What a stopped node has noted. Raises `sqlite3.Error`, `OSError`.
+    """Return all metadata of a stopped node. Raises `sqlite3.Error` or `OSError`.
 
-    The database is only read, so its write-ahead log stays: the node looks for damage in it.
+    The database is opened read-only to preserve its write-ahead log, which the node checks for
+    corruption at startup.
     """
     uri = f"{(home / DATABASE_FILE).absolute().as_uri()}?mode=ro"
     try:
         with closing(sqlite3.connect(uri, uri=True)) as database:
             return dict(database.execute("SELECT name, value FROM metadata"))
     finally:
-        (home / f"{DATABASE_FILE}-shm").unlink(missing_ok=True)  # SQLite made it, and leaves it
+        (home / f"{DATABASE_FILE}-shm").unlink(missing_ok=True)  # SQLite leaves this file behind.

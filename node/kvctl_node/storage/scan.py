@@ -1,18 +1,18 @@
-"""Scanning: one page of the merge of all sources, newest version first.
+"""Paged scans over the merged contents of all memtables and SSTables.
 
-Every source (memtables, SSTables) yields its entries in (partition, key) order. They are merged;
-of several entries with one key the newest source's counts, and removal markers are left out.
+Each source yields its entries in (partition, key) order. If several sources have the same key, the
+newest one wins. Removal markers are omitted from the result.
 
-Keys that begin with a prefix lie together in each partition. Each source says in which
-partitions it has some. The scan is a small one in each of those, and nothing else is read:
+Keys with a common prefix are contiguous within each token range. A prefix scan asks each source
+which ranges contain such keys, and reads only those spans:
 
     partition 7: ant  bee  cat:1  cat:2  dog │ partition 8: ape  cat:3  eel │ ...
                            └── prefix cat: ─┘                    └─┘
 
-A page is bounded in entries and bytes. It is also bounded in the work that it takes, since a region
-of dropped or overwritten keys may hold thousands of them for each that is returned, and a table
-without a `key_index` has to be sought through in every partition. So a page can be short, even
-empty, without being the last.
+A page is bounded in entries and bytes. The work per page is bounded too, because a region may
+contain thousands of dropped or overwritten entries for each live one, and an SSTable without a key
+index needs a seek in every token range. A page can therefore be short, or even empty, without being
+the last.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ EXAMINED_MIN = 1024
 
 
 class Source(Protocol):
-    """What can be scanned: a memtable, or an SSTable."""
+    """A memtable or an SSTable."""
 
     def may_have(self, partition: int, prefix: bytes) -> bool:
-        """False if no key of the partition begins with `prefix`."""
+        """Return False if the token range definitely has no key that starts with `prefix`."""
 
     def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, Record | bytes | None]]:
-        """Places from `start` up to `stop`, in order, each with its record; bytes are a payload."""
+        """Yield (sort key, record or encoded payload) for the keys in [start, stop), in order."""
 
 
 def scan_page(
@@ -48,39 +48,42 @@ def scan_page(
     limit: int,
     bytes_max: int,
 ) -> ScanPage:
-    """A page as `StorageEngine.scan` defines it; sources newest first. `CorruptRecordError`."""
+    """Return a page as specified by `StorageEngine.scan`, given `sources` ordered newest first.
+
+    Raises `CorruptRecordError`.
+    """
     assert limit >= 1
     entries: list[StoredEntry] = []
     content_bytes = examined = 0
     examined_max = max(EXAMINED_MIN, 4 * limit)
-    for first, stop, holders in _ranges(sources, place_of(*start), stop_partition, prefix):
+    for first, stop, candidates in _ranges(sources, place_of(*start), stop_partition, prefix):
         if examined >= examined_max:
             return ScanPage(entries, position_of(first))
-        before = b""
-        found = [source.scan(first, stop) for source in holders]
-        # Of entries with one place, `merge` yields that of the first source before the others.
-        for place, value in merge(*found, key=itemgetter(0)):
+        previous = b""
+        iterators = [source.scan(first, stop) for source in candidates]
+        # For equal sort keys, `merge` yields the entry of the first (newest) source first.
+        for sort_key, value in merge(*iterators, key=itemgetter(0)):
             examined += 1
-            if place == before:
+            if sort_key == previous:
                 continue
             if len(entries) >= limit or examined > examined_max:
-                return ScanPage(entries, position_of(place))
-            before = place
+                return ScanPage(entries, position_of(sort_key))
+            previous = sort_key
             record = decode_payload(value) if isinstance(value, bytes) else value
             if record is None:
                 continue
             content_bytes += len(record.content)
             if entries and content_bytes > bytes_max:
-                return ScanPage(entries, position_of(place))
-            entries.append(StoredEntry(*position_of(place), record))
-        examined += len(holders) or 1
+                return ScanPage(entries, position_of(sort_key))
+            entries.append(StoredEntry(*position_of(sort_key), record))
+        examined += len(candidates) or 1
     return ScanPage(entries, None)
 
 
 def _ranges(
     sources: Sequence[Source], start: bytes, stop_partition: int, prefix: bytes
 ) -> Iterator[tuple[bytes, bytes, Sequence[Source]]]:
-    """Where the keys with this prefix lie: first place, the one behind the last, and in whom."""
+    """Yield (start, exclusive stop, sources to read) for each span that can contain `prefix`."""
     if not prefix:
         yield start, place_of(stop_partition, b""), sources
         return
@@ -89,5 +92,5 @@ def _ranges(
         last = first.rstrip(b"\xff")
         stop = last[:-1] + bytes([last[-1] + 1])
         if start < stop:
-            holders = [source for source in sources if source.may_have(partition, prefix)]
-            yield max(start, first), stop, holders
+            candidates = [source for source in sources if source.may_have(partition, prefix)]
+            yield max(start, first), stop, candidates

@@ -1,7 +1,8 @@
-"""The disk beneath the store: whose it is, whether it is the same, whether it has room.
+"""Disk-level support for the storage engine: locking, stale-disk detection and durability.
 
-* `directory_lock`: one process at a time uses a data directory.
-* `disk_mark`: tells this disk from an older copy of it. `wal_tail`: whether its log lost its end.
-* `free_space`: how much room it has.
-* `durable_file`: makes a file survive a power loss.
+* `directory_lock`: limits a data directory to one process.
+* `commit_marker`: detects a disk that is older than the one the node stopped with.
+* `wal_tail`: detects a write-ahead log that lost its tail.
+* `free_space`: reports free disk space.
+* `durable_file`: syncs files and directories so that they survive a power failure.
 """

@@ -1,35 +1,36 @@
-"""Disk mark: tells at start whether the disk is the one that stopped here, and whole.
+"""The commit marker, which detects at startup that a disk is stale or has lost commits.
 
-A node on an older disk than the one it stopped with lacks writes that it has acknowledged. It would
-answer reads with old versions, and use dots a second time. The database cannot tell: SQLite replays
-its write-ahead log up to the first bad frame without an error, and a recent backup looks like the
-disk after a crash. So the last commit is noted in a second place, a small file beside the database.
-It is overwritten after every commit, before anything of that turn is sent:
+A node that starts on an older disk than the one it stopped with lacks writes that it acknowledged.
+It would serve stale reads and reuse dots. The database cannot detect this: SQLite silently replays
+its write-ahead log up to the first bad frame, and a recent backup looks like a disk after a crash.
+The last commit is therefore also recorded in a small separate file, which is overwritten after
+every commit and before any of that turn's messages are sent:
 
     disk.mark, 32 bytes:   magic (8)  sequence (8)  wall-clock ns (8)  unused (4)  CRC-32 (4)
 
-`sequence` is the number of the last turn in the commit log. Three things are compared at the start,
-`doubt` has the words:
+`sequence` is the number of the last batch in the commit log. At startup, `stale_reason` checks for
+three conditions:
 
-* **The log ends before `sequence`.** Its tail is damaged, cut off or gone, or the database is an
-  older one. After kill -9 this cannot be: the mark is written after the commit.
-* **The file is another one** than the database has noted (its inode): the directory was copied, or
-  a tool put files back by renaming new ones into place.
-* **The file was changed after the node's last write to it.** The kernel sets this time (ctime) and
-  no copying tool can; so a copy that was written over the very file is younger than what stands in
-  it. If a tool leaves out this file because it looks unchanged, it stays ahead of the older log.
+* **The log ends before `sequence`.** The log's tail is corrupt or missing, or the database is an
+  older copy. `kill -9` cannot cause this, because the marker is written after the commit.
+* **The marker's inode differs** from the one recorded in the database. The directory was copied, or
+  a tool restored files by renaming new ones into place.
+* **The marker changed after the node last wrote it.** Only the kernel can set a file's ctime, so a
+  marker that was overwritten in place has a ctime later than the timestamp it contains. If a
+  restore tool skips the marker because it looks unchanged, the marker stays ahead of the older log.
 
-Renaming or moving the directory within its file system changes nothing. A needless alarm (`chmod`
-or `chown -R` over the directory while the node is down, a hard link to the file, a power loss that
-keeps the file's time and not its content) costs a comparison with the co-owners and no data.
+Renaming or moving the directory within its file system has no effect. A false alarm costs an
+anti-entropy exchange with the other replicas, but loses no data. Causes include `chmod` or
+`chown -R` on the directory while the node is down, a hard link to the marker, and a power failure
+that preserves the marker's ctime but not its content.
 
-Two things it cannot see. One is a file system that is put back beneath the directory, as a snapshot
-is. The other is a tail that a power loss took from the log and from the mark alike; but then the
-unclean boot is a reason for doubt (`kvctl_node.membership.identity`).
+Two cases are not detected. One is a rollback of the entire file system, for example to a snapshot.
+The other is a power failure that removes the same commits from both the log and the marker, but the
+unclean reboot already triggers a rebuild (`kvctl_node.membership.identity`).
 
-While the node runs, the mark also tells whether the directory is still its own. What is committed
-into files that were deleted is lost with the process, so after each commit, before anything of that
-turn is sent, the open file is asked whether it still has a name.
+While the node runs, the marker also detects that the directory has been deleted. Commits to deleted
+files are lost when the process exits, so after each commit, and before anything is sent, the node
+checks that the open marker file is still linked.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ from kvctl_node.storage.disk.durable_file import sync_directory
 
 MARK_FILE = "disk.mark"
 NOTED_INODE = "disk_mark"
-"""Metadata: the inode of the file."""
+"""Metadata key under which the database records the marker's inode."""
 IS_BEHIND = "the end of its commit log is missing"
 IS_UNMARKED = "its disk.mark is missing or damaged"
 
@@ -55,13 +56,13 @@ _BODY = struct.Struct("<8sQQI")
 _CHECKSUM = struct.Struct("<I")
 _BYTES = _BODY.size + _CHECKSUM.size
 _TOLERANCE_NS = 250_000_000
-"""A file's time may be so much younger than the clock was when the write began."""
+"""How much later a file's ctime may be than the clock reading taken just before the write."""
 _BEFORE_ANY_NS = 1 << 63
-"""Later than any clock: the first mark is made like one after the clock was set back."""
+"""Later than any clock reading, so the first write is handled as if the clock had been set back."""
 
 
 class DiskMark:
-    """The open mark of a data directory. Made by `open`; the directory's lock is held."""
+    """The open marker file of a data directory. Call `open` while holding the directory lock."""
 
     def __init__(self, path: Path, descriptor: int) -> None:
         status = os.fstat(descriptor)
@@ -70,14 +71,14 @@ class DiskMark:
         self.inode = str(status.st_ino).encode()
         self._changed_ns = status.st_ctime_ns
         self._clock_ahead_ns = 0
-        """By how much the file system's clock is ahead of ours (a network's may be)."""
+        """How far the file system's clock is ahead of ours, as it can be on a network mount."""
         self._written_ns = _BEFORE_ANY_NS
-        """Our clock at the last write."""
+        """Our wall-clock time at the last write."""
         self._found = _parse(os.pread(descriptor, _BYTES, 0))
 
     @classmethod
     def open(cls, directory: Path) -> DiskMark:
-        """Open the mark, or create an empty one. Raises `DataDirectoryError`."""
+        """Open the marker, or create an empty one. Raises `DataDirectoryError`."""
         path = directory / MARK_FILE
         try:
             is_new = not path.exists()
@@ -97,16 +98,17 @@ class DiskMark:
     def doubt(
         self, noted_inode: bytes | None, last_sequence: int, *, lost_its_tail: bool = False
     ) -> str:
-        """Why the disk may not be the one that stopped here; "" if it is.
+        """Return the reason why the disk may be stale, or "" if it is current.
 
-        `noted_inode`: what the database has noted, None if nothing yet; `last_sequence`: the last
-        turn that the database holds; `lost_its_tail`: its log was seen to be damaged (`wal_tail`).
+        `recorded_inode` is the marker inode stored in the database, or None if there is none yet.
+        `last_sequence` is the last batch in the database. `has_lost_wal_tail` reports corruption in
+        the write-ahead log (`wal_tail`).
         """
         if noted_inode is None:
-            # A new database, then; beside an old mark it is one whose predecessor is gone.
+            # The database is new. If a marker exists, an earlier database has been lost.
             return IS_BEHIND if self._found is not None else ""
         if not noted_inode.isdigit():
-            return noted_inode.decode()  # what a step from an earlier data format found
+            return noted_inode.decode()  # A migration stored the reason in place of the inode.
         if self._found is None:
             return IS_UNMARKED
         sequence, written_ns = self._found
@@ -117,9 +119,9 @@ class DiskMark:
         return ""
 
     def write(self, sequence: int) -> None:
-        """Note that everything up to `sequence` is committed. HOT PATH.
+        """Record that every batch up to `sequence` is committed. HOT PATH.
 
-        Raises `StorageError`, and `DirectoryGoneError` if the file was removed.
+        Raises `DirectoryGoneError` if the file was deleted, or `StorageError` if the write fails.
         """
         if os.fstat(self._descriptor).st_nlink == 0:
             raise self._gone("removed")
@@ -132,23 +134,26 @@ class DiskMark:
             raise StorageError(f"cannot write {self._path}: {error.strerror}") from error
         if not is_later:
             self._compare_clocks()
-            self.write(sequence)  # with the right time
+            self.write(sequence)  # Repeat the write with the corrected time.
 
     def _compare_clocks(self) -> None:
-        """The file was written just now. At the first mark, and whenever our clock was set back."""
+        """Measure the file system's clock offset from the ctime of the marker just written.
+
+        Runs after the first write, and whenever our clock has been set back.
+        """
         ahead_ns = os.fstat(self._descriptor).st_ctime_ns - time.time_ns()
         self._clock_ahead_ns = ahead_ns if abs(ahead_ns) > _TOLERANCE_NS // 2 else 0
 
     def check_in_place(self) -> None:
-        """Raises `DirectoryGoneError` if another file, or none, is where this one was opened."""
+        """Raise `DirectoryGoneError` if the marker was removed, moved or replaced."""
         try:
-            there = self._path.stat()
+            status = self._path.stat()
         except (FileNotFoundError, NotADirectoryError) as error:
             is_removed = os.fstat(self._descriptor).st_nlink == 0
             raise self._gone("removed" if is_removed else "moved") from error
         except OSError:
-            return  # it cannot be told just now
-        if not os.path.samestat(there, os.fstat(self._descriptor)):
+            return  # Inconclusive; the next check will try again.
+        if not os.path.samestat(status, os.fstat(self._descriptor)):
             raise self._gone("replaced")
 
     def _gone(self, what_happened: str) -> DirectoryGoneError:
@@ -158,12 +163,11 @@ class DiskMark:
         )
 
     def close(self) -> None:
-        """Release the file."""
         os.close(self._descriptor)
 
 
 def _parse(data: bytes) -> tuple[int, int] | None:
-    """(sequence, wall-clock ns), None if the bytes are no mark."""
+    """Return (sequence, wall-clock ns), or None if `data` is not a valid marker."""
     if len(data) != _BYTES:
         return None
     body, checksum = data[: _BODY.size], _CHECKSUM.unpack(data[_BODY.size :])[0]

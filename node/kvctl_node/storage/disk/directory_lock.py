@@ -1,8 +1,8 @@
-"""One process per data directory: an advisory lock that dies with its holder.
+"""An advisory lock that limits a data directory to one process.
 
-Two nodes on one directory would overwrite each other's log. The lock is flock(2) on the file
-`lock`: the kernel releases it when the process ends, however it ends, so there is no stale lock
-to clean up. The pid inside is for people only.
+Two nodes on one directory would overwrite each other's commit log. The lock is flock(2) on the file
+`lock`. The kernel releases it however the process exits, so there is never a stale lock to clean
+up. The PID in the file is informational only.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ LOCK_FILE = "lock"
 
 
 def lock_directory(directory: Path) -> int:
-    """Lock an existing directory until the descriptor returned is closed.
+    """Lock an existing directory and return a descriptor that holds the lock until it is closed.
 
-    Raises `DataDirectoryError`, naming the holder's pid if there is one.
+    Raises `DataDirectoryError`, which includes the holder's PID if the directory is in use.
     """
     path = directory / LOCK_FILE
     try:

@@ -1,7 +1,7 @@
-"""Making files survive a power loss: sync the content, rename, sync the directory.
+"""Helpers that make files survive a power failure: sync the file, rename, sync the directory.
 
-A rename is atomic, but neither the renamed content nor the rename itself is on the disk until
-file and directory were synced. On macOS fsync(2) does not reach the medium; F_FULLFSYNC does.
+A rename is atomic, but neither the content nor the rename is durable until both the file and its
+directory have been synced. On macOS, fsync(2) does not reach stable storage, but F_FULLFSYNC does.
 """
 
 from __future__ import annotations
@@ -14,10 +14,11 @@ _FULL_SYNC: int | None = getattr(fcntl, "F_FULLFSYNC", None)
 
 
 def sync_file(path: Path) -> None:
-    """Push a file's content to the medium. Raises `OSError`.
+    """Flush a file's content to stable storage. Raises `OSError`.
 
-    Never for a database file that SQLite has open in this process: closing a descriptor drops the
-    process's POSIX locks on it. (SQLite takes no locks on the `-wal` file, so that one is fine.)
+    Never call this on a database file that SQLite has open in this process, because closing a
+    descriptor releases the process's POSIX locks on the file. The `-wal` file is safe, because
+    SQLite does not lock it.
     """
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:

@@ -1,4 +1,4 @@
-"""How much room the disk has."""
+"""Free disk space measurement."""
 
 from __future__ import annotations
 
@@ -7,6 +7,6 @@ from pathlib import Path
 
 
 def free_disk_bytes(directory: Path) -> int:
-    """What an ordinary user may still write where the directory is. Raises `OSError`."""
+    """Return the space available to unprivileged users on `directory`'s disk. Raises `OSError`."""
     disk = os.statvfs(directory)
     return disk.f_bavail * disk.f_frsize

@@ -1,20 +1,20 @@
-"""Whether SQLite's write-ahead log was replayed to its end, or only up to a damaged frame.
+"""Detection of a write-ahead log (WAL) that SQLite replayed only up to a corrupt frame.
 
-SQLite replays the log up to the first frame whose checksum is wrong and says nothing of the rest.
-Two cases look alike to it: a transaction that a crash cut off, which was never committed, and
-damage in the middle. They differ in what follows. Behind the last frame replayed, a crash leaves at
-most one frame that ends a transaction of this log, and it is the very last one: SQLite writes the
-head of a frame before its page, and the process can be killed between the two. If damage is what
-broke that frame, its turn is missing, which `disk_mark` tells.
+SQLite replays the WAL up to the first frame with a bad checksum and silently ignores the rest. It
+does not distinguish an uncommitted transaction that a crash interrupted from corruption in the
+middle of the WAL, but the frames that follow do. After the last replayed frame, a crash leaves at
+most one commit frame, and only as the very last frame: SQLite writes a frame's header before its
+page, and the process can be killed in between. If corruption broke that last frame instead, its
+turn is missing, which `commit_marker` detects.
 
-Damage in frames that a checkpoint had copied into the database before is worse than a missing tail:
-the frames before it put older pages over newer ones. So it is not enough to know the last turn
-(`disk_mark`), and this is looked at as well.
+Corruption in frames that were already checkpointed is worse than a missing tail, because replaying
+the earlier frames overwrites newer pages with older ones. Knowing the last turn (`commit_marker`)
+is therefore not enough, and this check is needed as well.
 
-The layout (sqlite.org/fileformat2.html, section 4): a header of 32 bytes, then frames of 24 bytes
-and a page each, big-endian. A frame belongs to this log if it has the header's two salts. Its
-first field is the number of its page. It ends a transaction if its second field, the size of the
-database, is not 0.
+The WAL format (sqlite.org/fileformat2.html, section 4) is big-endian: a 32-byte header, followed by
+frames that each consist of a 24-byte header and a page. A frame belongs to this WAL if it has the
+two salts of the WAL header. Its first field is the page number. It is a commit frame if its second
+field, the database size, is not 0.
 """
 
 from __future__ import annotations
@@ -30,22 +30,22 @@ _PAGE_BYTES_MAX = 65536
 
 
 class Frame(NamedTuple):
-    """One page that a transaction wrote."""
+    """A WAL frame: one page written by a transaction."""
 
     page_number: int
     ends_transaction: bool
     page: bytes
-    """Shorter than a page if the file ends in it."""
+    """Page content, which is truncated if the file ends in the middle of the page."""
 
 
 def has_unreplayed_commits(path: Path, replayed_frames: int) -> bool:
-    """Whether whole transactions stand behind the first `replayed_frames`. Raises `OSError`."""
+    """Return whether complete transactions follow the replayed frames. Raises `OSError`."""
     ends = [frame.ends_transaction for frame in frames(path, skip=replayed_frames)]
     return any(ends[:-1])
 
 
 def frames(path: Path, skip: int = 0) -> Iterator[Frame]:
-    """The frames of a write-ahead log, sound or not, after the first `skip`. Raises `OSError`."""
+    """Yield the WAL's frames after the first `skip`, without verifying them. Raises `OSError`."""
     try:
         file = path.open("rb")
     except FileNotFoundError:
@@ -56,10 +56,10 @@ def frames(path: Path, skip: int = 0) -> Iterator[Frame]:
             return
         page_bytes, *salts = _HEADER.unpack(header)
         if not 512 <= page_bytes <= _PAGE_BYTES_MAX:
-            return  # the header is damaged; what the log should hold, the disk mark knows
+            return  # The header is corrupt. The commit marker detects any missing commits.
         file.seek(_HEADER.size + skip * (_FRAME.size + page_bytes))
-        while len(head := file.read(_FRAME.size)) == _FRAME.size:
-            page_number, database_pages, *own_salts = _FRAME.unpack(head)
+        while len(frame_header := file.read(_FRAME.size)) == _FRAME.size:
+            page_number, database_pages, *frame_salts = _FRAME.unpack(frame_header)
             page = file.read(page_bytes)
-            if own_salts == salts:
+            if frame_salts == salts:
                 yield Frame(page_number, bool(database_pages), page)

@@ -1,20 +1,20 @@
-"""Data formats: how a store that an earlier version wrote becomes one of the present format.
+"""Migration of data directories written by earlier releases to the current data format.
 
-| format | written by | what came with the next |
+| Format | Written by | Changes in the next format |
 |---|---|---|
-| 4 | kvctl 0.1.0 | attempts and bases of requests, another disk mark (`from_4`) |
-| 5 | kvctl 0.2.0 | a hint is a note in the record of its key (`old_hints`) |
+| 4 | kvctl 0.1.0 | request attempt numbers and bases, and a new commit marker (`v4`) |
+| 5 | kvctl 0.2.0 | hints are stored in the record of their key (`v5_hints`) |
 | 6 | kvctl 0.3.0 and later | |
 
-`conversion` takes a stopped node's directory to the present format in one step. It is tested with
-stores that the earlier versions wrote (`tests/unit/node/storage/test_migrations.py`).
+`runner` migrates a stopped node's directory to the current format in one step. It is tested with
+data that the earlier releases wrote (`tests/unit/node/storage/test_migrations.py`).
 
-**The step is safe at any moment.** It writes new tables beside the old ones, under names that
-nothing lists. Then a single transaction makes the database one of the present format, which lists
-the new tables. Killed before it, the directory still has the old format, and the next attempt
-starts over. Killed after it, only files are left that nothing lists, and the node removes those
-when it starts.
+**A migration can be interrupted at any point.** It writes new SSTables next to the old ones, under
+names that the manifest does not list. A single transaction then switches the database to the
+current format and to the new SSTables. If the process is killed before that transaction commits,
+the directory keeps its old format and the next attempt starts over. If it is killed afterward, only
+unlisted files are left, and the node deletes them at startup.
 """
 
 FORMAT_VERSION = 6
-"""The present one."""
+"""The data format that this release writes."""

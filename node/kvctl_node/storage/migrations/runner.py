@@ -1,4 +1,4 @@
-"""From whatever format a stopped node's directory has to the present one."""
+"""The migration runner, which upgrades a stopped node's directory to the current data format."""
 
 from __future__ import annotations
 
@@ -40,24 +40,24 @@ from kvctl_node.storage.sstable.table_set import TABLES_DIRECTORY, TableSet
 from kvctl_node.storage.sstable.writer import flush
 
 LOST_RECORDS = "some of its records were damaged"
-"""Why it is to compare what it holds with its peers."""
+"""Stale-disk reason that makes the node repair its data from the other replicas."""
 BLOOM_BITS_PER_KEY = StorageConfig().bloom_bits_per_key
 MEMTABLE_BYTES = StorageConfig().memtable_bytes
 _VERSION_AT = 60
-"""Where the first page of an SQLite database has its `user_version`."""
+"""Offset of `user_version` in the first page of an SQLite database."""
 _VERSION = Struct(">I")
 
 _OldBatch = tuple[list[LogEntry], list[tuple[str, bytes, OldHint | None]]]
-"""What one turn wrote: records, and hints (None: removed)."""
+"""A commit log batch in formats 4 and 5: records and hints. A hint is None if it was removed."""
 _BATCH_DECODER = msgspec.msgpack.Decoder(_OldBatch)
 Advance = Callable[[int], object]
 
 
 def format_of(home: Path) -> int:
-    """The data format of a stopped node's directory; 0 if it holds no data.
+    """Return the data format of a stopped node's directory, or 0 if it holds no data.
 
-    The database is not opened for this: that would replay and remove its write-ahead log, which the
-    node wants to look at first. Raises `OSError`.
+    Reads the file directly, because opening the database would replay and delete the write-ahead
+    log, which the node must inspect first. Raises `OSError`.
     """
     path = home / DATABASE_FILE
     try:
@@ -70,7 +70,7 @@ def format_of(home: Path) -> int:
 
 
 def _format_in_log(path: Path) -> int:
-    """What the first transaction says; for a database that was never written back to its file."""
+    """Return the format set by the first transaction of a database that was never checkpointed."""
     for frame in frames(path):
         if frame.page_number == 1 and len(frame.page) == PAGE_BYTES:
             return int(_VERSION.unpack_from(frame.page, _VERSION_AT)[0])
@@ -78,32 +78,34 @@ def _format_in_log(path: Path) -> int:
 
 
 def is_older(version: int) -> bool:
-    """Whether data of this format can be brought to the present one."""
+    """Return whether `version` is an earlier data format that can be migrated."""
     return v4.FROM <= version < FORMAT_VERSION
 
 
 def data_bytes(home: Path) -> int:
-    """What the files with data in a directory take. Raises `OSError`."""
+    """Return the total size of the directory's database and SSTable files. Raises `OSError`."""
     files = [*home.glob(f"{DATABASE_FILE}*"), *home.glob(f"{TABLES_DIRECTORY}/*.sqlite")]
     return sum(path.stat().st_size for path in files)
 
 
 def bring_up_to_date(home: Path, *, owner: str, reap_grace_ms: int, advance: Advance) -> None:
-    """Bring a stopped node's directory to the present format; nothing to do if it has that already.
+    """Migrate a stopped node's directory to the current format, unless it is already current.
 
-    `owner` is `<cluster id> <node name>`; `advance` is told of each so many bytes that were read.
-    Raises `CorruptRecordError` if something is damaged without which the node cannot start, or
-    another `StorageError`. Then nothing has changed.
+    `owner` is `<cluster id> <node name>`. `on_progress` is called repeatedly with the number of
+    bytes read since the previous call.
+
+    Raises `CorruptRecordError` if data that the node needs in order to start is corrupt, or another
+    `StorageError`. The directory then keeps its old format and data.
     """
     descriptor = lock_directory(home)
     try:
         if is_older(format_of(home)):
-            wrote_ms = _last_write_ms(home)
+            last_write_ms = _last_write_ms(home)
             formats = range(v4.FROM, FORMAT_VERSION + 1)
             with closing(Database(home / DATABASE_FILE, "fsync", formats)) as database:
-                # If it was killed after its transaction, only the write-ahead log had that.
+                # An interrupted migration may have committed only to the write-ahead log.
                 if database.format < FORMAT_VERSION:
-                    _Conversion(home, database, advance).run(owner, wrote_ms - reap_grace_ms)
+                    _Conversion(home, database, advance).run(owner, last_write_ms - reap_grace_ms)
     except (sqlite3.Error, UnicodeDecodeError) as error:
         raise opening_error(error, home) from error
     except OSError as error:
@@ -113,9 +115,9 @@ def bring_up_to_date(home: Path, *, owner: str, reap_grace_ms: int, advance: Adv
 
 
 def _last_write_ms(home: Path) -> int:
-    """When the node last wrote: what it may have forgotten by then, it has not forgotten since.
+    """Return the time of the node's last write, which bounds the tombstones it can have reaped.
 
-    An empty write-ahead log is left by whoever only reads the database.
+    An empty write-ahead log is ignored, because merely reading the database creates one.
     """
     paths = (home / DATABASE_FILE, home / (DATABASE_FILE + WAL_SUFFIX))
     files = [path.stat() for path in paths if path.exists()]
@@ -123,7 +125,7 @@ def _last_write_ms(home: Path) -> int:
 
 
 class _Conversion:
-    """Of the data in one directory."""
+    """The migration of one data directory."""
 
     def __init__(self, home: Path, database: Database, advance: Advance) -> None:
         self._home = home
@@ -134,11 +136,11 @@ class _Conversion:
         self._metadata = Metadata(database)
         segment, sequence = self._tables.released
         self._sequence = sequence
-        """The last batch of the log that was read."""
+        """Sequence number of the last commit log batch that was read."""
         self._memtable = Memtable(segment + 1)
 
     def run(self, owner: str, forgotten_ms: int) -> None:
-        """All of it in one transaction."""
+        """Run the entire migration in one transaction."""
         with self._database.transaction():
             self._note(owner, forgotten_ms)
             if self._is_first:
@@ -159,10 +161,10 @@ class _Conversion:
         if self._is_first:
             metadata.set("owner", owner.encode())
             metadata.set("reaped_through", str(max(0, forgotten_ms)).encode())
-            noted_ns, found_ns = v4.began_ns(self._home, metadata.get(NOTED_INODE))
-            metadata.set(NOTED_INODE, b"" if noted_ns == found_ns else IS_COPY.encode())
+            recorded_ns, actual_ns = v4.began_ns(self._home, metadata.get(NOTED_INODE))
+            metadata.set(NOTED_INODE, b"" if recorded_ns == actual_ns else IS_COPY.encode())
         if self._database.lost_its_tail:
-            # A node asks this of its log when it starts, and by then the log will be another one.
+            # The node checks its write-ahead log at startup, but the migration replaces that log.
             metadata.set(NOTED_INODE, IS_BEHIND.encode())
 
     def _take(self, added: SSTable, replaced: Sequence[SSTable]) -> None:
@@ -174,7 +176,7 @@ class _Conversion:
         return v4.renewed(copy) if self._is_first else copy
 
     def _replay_log(self) -> Changes:
-        """Put its records, and empty it; returns what it says of hints."""
+        """Apply the commit log's records, empty the log, and return its changes to hints."""
         changes: Changes = {}
         for sequence, _, batch in read_log(self._database, self._sequence):
             self._sequence = sequence
@@ -202,7 +204,7 @@ class _Conversion:
         self._memtable.put(partition, key, record)
 
     def _flush(self) -> None:
-        """What is in memory becomes a table, and rows of the database."""
+        """Flush the memtable to an SSTable and execute the pending statements."""
         full, tables = self._memtable, self._tables
         full.last_sequence = self._sequence
         table_id = next(tables.new_ids)
@@ -213,13 +215,13 @@ class _Conversion:
         self._database.notes.clear()
 
     def _held(self, hint: OldHint) -> Record | None:
-        """What the node holds of a hinted key."""
+        """Return the node's record for a hinted key, or None if it is missing or corrupt."""
         if hint.key in self._memtable.entries:
             return self._memtable.entries[hint.key]
         try:
             return self._tables.find(hint.partition, hint.key)
         except CorruptRecordError:
-            # What the hint has takes its place, and may be older.
+            # The hint's object replaces the corrupt record and may be older, so force a repair.
             self._metadata.set(NOTED_INODE, LOST_RECORDS.encode())
             return None
 

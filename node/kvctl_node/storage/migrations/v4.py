@@ -1,13 +1,13 @@
-"""What data format 4 had otherwise than the next.
+"""Migration from data format 4, which differs from format 5 in two ways.
 
-* A version and a remembered request did not say which attempt of the client made them, nor what it
-  had superseded (its *basis*, `kvctl_node.causality.dvvset`). They get a basis that no request
-  has: so none of them ends with another attempt, and none is lost.
-* `disk.mark` was a file that was never touched, and the database had noted when it was made. If
-  that differs now, the directory is a copy.
+* Versions and idempotency records did not store which client attempt created them, or what that
+  attempt superseded (its *basis*, see `kvctl_node.causality.dvvset`). Migrated versions get a basis
+  that no request has, so none of them is superseded along with another attempt, and none is lost.
+* `disk.mark` was never modified, and the database recorded its creation time. If the two times
+  differ, the directory is a copy.
 
-Damage is carried over as damage: a record, a block or a file that cannot be read is missed in the
-new table as well, and takes no other with it.
+Corruption is preserved: a record, block or file that is unreadable stays unreadable in the new
+SSTable, and does not affect any other data.
 """
 
 from __future__ import annotations
@@ -43,24 +43,25 @@ _decode = msgspec.msgpack.Decoder().decode
 
 
 def disk_mark(home: Path) -> tuple[int, int]:
-    """When the disk began, in nanoseconds: as its database noted, and as its mark says (0: gone).
+    """Return the marker's creation time in ns: (recorded in the database, found on disk).
 
-    They differ in a copy. Raises `sqlite3.Error`, `OSError`.
+    The second value is 0 if the marker is missing. The values differ if the directory is a copy.
+    Raises `sqlite3.Error` or `OSError`.
     """
     return began_ns(home, read_metadata(home).get(NOTED_INODE))
 
 
 def began_ns(home: Path, noted: bytes | None) -> tuple[int, int]:
-    """As `disk_mark`, with what the database noted."""
-    mark = home / MARK_FILE
-    found_ns = mark.stat().st_ctime_ns if mark.exists() else 0
-    return int(noted) if noted else found_ns, found_ns
+    """Return the same pair as `read_marker_times`, given the value recorded in the database."""
+    marker = home / MARK_FILE
+    actual_ns = marker.stat().st_ctime_ns if marker.exists() else 0
+    return int(noted) if noted else actual_ns, actual_ns
 
 
 def renewed_table(old: SSTable, table_id: int, advance: Callable[[int], object]) -> SSTable:
-    """A table with the same records as the next format has them. It is not open.
+    """Write a copy of an SSTable in format 5, and return it unopened.
 
-    `advance` is told of each so many bytes. Raises `sqlite3.Error`, `OSError`.
+    `on_progress` is called with the size of each block. Raises `sqlite3.Error` or `OSError`.
     """
     description = msgspec.structs.replace(old.description, table_id=table_id)
     path = old.path.with_name(description.file_name)
@@ -80,14 +81,16 @@ def renewed_table(old: SSTable, table_id: int, advance: Callable[[int], object])
 
 
 def _renewed_block(block: Block) -> tuple[bytes, bytes]:
-    """Its header and its records."""
+    """Return the block's encoded header and records in format 5."""
     content, ends, checksums = b"", [], []
-    for at, damaged in enumerate(block.header.checksums):
-        sound = block.payloads(at, at + 1)
-        if sound is None:
-            checksums.append(damaged | 1)  # nothing has the checksum 0, so it stays damaged
+    for index, old_checksum in enumerate(block.header.checksums):
+        intact = block.payloads(index, index + 1)
+        if intact is None:
+            checksums.append(
+                old_checksum | 1
+            )  # An empty payload has checksum 0, so this never matches.
         else:
-            record = decode_payload(sound[0])
+            record = decode_payload(intact[0])
             payload = encode_payload(record and renewed(record))
             content += payload
             checksums.append(crc32(payload))
@@ -97,7 +100,7 @@ def _renewed_block(block: Block) -> tuple[bytes, bytes]:
 
 
 def renewed(copy: Copy) -> Copy:
-    """A copy of an object as the next format has it."""
+    """Convert a record or hint to format 5."""
     content = _with_bases(copy.content)
     recent = copy.recent and _with_attempts(copy.recent)
     return msgspec.structs.replace(
@@ -107,9 +110,9 @@ def renewed(copy: Copy) -> Copy:
 
 def _with_bases(content: bytes) -> bytes:
     context, siblings, overtaken = _decode(content)
-    return _encode([context, [[*one, 0, _UNKNOWN_BASIS] for one in siblings], overtaken])
+    return _encode([context, [[*sibling, 0, _UNKNOWN_BASIS] for sibling in siblings], overtaken])
 
 
 def _with_attempts(recent: bytes) -> bytes:
     floor_ms, applied = _decode(recent)
-    return _encode([floor_ms, [[*one, 0, 0] for one in applied]])
+    return _encode([floor_ms, [[*entry, 0, 0] for entry in applied]])

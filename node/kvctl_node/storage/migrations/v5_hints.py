@@ -1,4 +1,4 @@
-"""The hints of data formats 4 and 5, which held the object itself, in a table and in the log."""
+"""Migration of hints from data formats 4 and 5, in which each hint held a copy of the object."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kvctl_node.storage.database import Database
 
 
 class OldHint(msgspec.Struct, array_like=True):
-    """A copy kept for `target`."""
+    """A hint in format 4 or 5: a complete object, stored for delivery to `target`."""
 
     target: str
     partition: int
@@ -29,13 +29,13 @@ class OldHint(msgspec.Struct, array_like=True):
 _decoder = msgspec.msgpack.Decoder(OldHint)
 
 Changes = dict[tuple[str, bytes], OldHint | None]
-"""What the log says of hints, by target and key; None: it was removed."""
+"""Hint changes from the commit log, by (target, key). None means that the hint was removed."""
 
 
 def all_hints(database: Database, changes: Changes) -> Iterator[OldHint]:
-    """All hints, one at a time, from the table `old_hints` and the log. Raises `sqlite3.Error`.
+    """Yield every hint from the `old_hints` table and the commit log. Raises `sqlite3.Error`.
 
-    A damaged one is given up, as ever: another replica has what it held.
+    Corrupt hints are skipped, because another replica also has their data.
     """
     rows = database.execute("SELECT target, key, checksum, hint FROM old_hints")
     for target, key, checksum, data in rows:
@@ -47,7 +47,7 @@ def all_hints(database: Database, changes: Changes) -> Iterator[OldHint]:
 
 
 def with_hint(record: Record | None, old: OldHint, queues: HintQueues) -> Record:
-    """The record of the key, with a note in the place of the hint, and with what that held."""
+    """Merge a legacy hint's object into `record`, queue the key, and return the hinted record."""
     if record is None:
         record = Record(old.content, old.digest, old.recent)
     elif record.content != old.content:

@@ -1,11 +1,11 @@
 """SSTables: immutable, sorted files of records.
 
-* `sstable`, `sstable_writer`, `block`: reading one, writing one, and the rows it is made of.
-* `record_codec`: the bytes of a record in a block, and the marker of a removed one.
-* `bloom_filter`: which tables certainly do not hold a key.
-* `key_index`: in which partitions a table has keys with a prefix.
-* `manifest`, `table_set`: which tables make up the store; on disk, and in memory.
-* `answer_cache`: what tables answered lately.
-* `table_reader`: reads a whole table, sound or not, for a merge.
-* `memtable`: the newest writes, in memory, before they are a table.
+* `reader`, `writer`: look up keys in an SSTable, and create one.
+* `scanner`: reads an entire SSTable, even a corrupt one, for compaction.
+* `block`: the rows of an SSTable, and the sort keys that order them.
+* `record_codec`: the encoding of records and removal markers.
+* `bloom_filter`: rules out SSTables that do not contain a key.
+* `key_index`: finds the token ranges in which an SSTable has keys with a prefix.
+* `manifest`, `table_set`: the list of live SSTables, on disk and in memory.
+* `row_cache`: caches the results of recent lookups.
 """

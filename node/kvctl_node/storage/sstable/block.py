@@ -1,22 +1,21 @@
-"""Block: a few consecutive records of an SSTable, stored as one row.
+"""SSTable blocks: groups of consecutive records that are stored as one SQLite row.
 
-One SQLite row per record would cost 2 µs to write; a block of about fifteen costs little more than
-that. A get reads one block, so blocks are kept small enough to lie on one page.
+Writing one row per record would cost 2 µs each, and a block of about fifteen records costs little
+more than one row. A get reads one block, so blocks are small enough to fit on one page.
 
-    header   = msgpack [following, [place, ...], [end, ...], [checksum, ...]]
-    records  = the encoded records (`record_codec`), one after another; `end` is where each ends
-    checksum of a record: its CRC-32; of a header: its CRC-32, begun with the table's id
+    header   = msgpack [next_sort_key, [sort_key, ...], [end, ...], [checksum, ...]]
+    records  = the concatenated payloads (`record_codec`); `end` is the end offset of each
+    checksum = CRC-32 of a record, or CRC-32 of a header seeded with the table ID
 
-A *place* is partition and key in one byte string, the partition in front as four bytes, most
-significant first: comparing places is comparing (partition, key). A get checks and decodes the
-header and one record, so a damaged record does not take its neighbours with it; a merge decodes no
-record at all.
+A *sort key* is the token range number as four big-endian bytes, followed by the key. Comparing sort
+keys is therefore the same as comparing (partition, key). A get verifies and decodes only the header
+and one record, so a corrupt record does not affect its neighbors. Compaction decodes no records.
 
-`following` is the first place of the next block, empty in the last. So a single block proves that a
-key is absent. Its header must have a valid checksum, begin at or before the key, and be followed by
-a block that begins after the key. Then it lists the key if the table has it. A block read from the
-wrong row, or from another table, is noticed the same way, however damaged the pages are by which
-SQLite came to it.
+`next_sort_key` is the first sort key of the next block, or empty in the last block. It lets a
+single block prove that a key is absent: if the header's checksum is valid, the block starts at or
+before the key, and the next block starts after it, then the header lists the key if the SSTable
+contains it. The same checks detect a block from the wrong row or another SSTable, however corrupt
+the SQLite pages that led to it are.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ import msgspec
 from kvctl_node.ports import Position
 
 BLOCK_BYTES: Final = 3700
-"""Aimed at: with the row's own overhead just within a page of 4096 bytes."""
+"""Target block size. With the row's overhead, a block just fits in a 4096-byte page."""
 _ENTRY_OVERHEAD_BYTES: Final = 10
 _PARTITION = Struct(">I")
 _PARTITION_BYTES: Final = _PARTITION.size
@@ -43,24 +42,24 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 class BlockHeader(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What a block holds, and where; all lists have one item per record."""
+    """The index of a block. Each list has one item per record."""
 
     following: bytes
-    """The first place of the next block; empty in the last."""
+    """First sort key of the next block, or empty in the last block."""
     places: list[bytes]
-    """In ascending order; never empty."""
+    """Sort keys of the records, in ascending order. Never empty."""
     ends: list[int]
     checksums: list[int]
 
 
 class Block(msgspec.Struct, frozen=True):
-    """A block whose header is sound; its records are checked as they are taken out."""
+    """A block with a verified header. Its records are verified when they are read."""
 
     header: BlockHeader
     records: bytes
 
     def payloads(self, first: int = 0, stop: int | None = None) -> list[bytes] | None:
-        """The encoded records of these places, in order, or of all; None if one is damaged."""
+        """Return the payloads at indexes [first, stop), or None if any of them is corrupt."""
         header, records = self.header, self.records
         ends = header.ends[first:stop]
         starts = [header.ends[first - 1] if first else 0, *ends]
@@ -74,42 +73,42 @@ _decode_header = msgspec.msgpack.Decoder(BlockHeader).decode
 def encode_block(
     following: bytes, places: Sequence[bytes], payloads: Sequence[bytes]
 ) -> tuple[bytes, bytes]:
-    """Header and records of a block."""
+    """Return the encoded header and the concatenated records of a block."""
     header = (following, places, list(accumulate(map(len, payloads))), list(map(crc32, payloads)))
     return _encode(header), b"".join(payloads)
 
 
 def header_checksum(table_id: int, header: bytes) -> int:
-    """The checksum of a header in a table."""
+    """Return the CRC-32 of a header, seeded with the ID of its SSTable."""
     return crc32(header, table_id)
 
 
 def decode_block(header: bytes, records: bytes) -> Block:
-    """A block whose header's checksum holds. Raises `msgspec.DecodeError`."""
+    """Decode a block whose header checksum has been verified. Raises `msgspec.DecodeError`."""
     return Block(_decode_header(header), records)
 
 
 def entries_per_block(places: Sequence[bytes], payloads: Sequence[bytes]) -> int:
-    """How many of these entries make, on average, a block of `BLOCK_BYTES`; at least one."""
+    """Return how many entries of this average size fit in `BLOCK_BYTES` (at least one)."""
     size = sum(map(len, places)) + sum(map(len, payloads)) + _ENTRY_OVERHEAD_BYTES * len(places)
     return max(1, BLOCK_BYTES * len(places) // size)
 
 
 def place_of(partition: int, key: bytes) -> bytes:
-    """The place of a key."""
+    """Return the byte string that orders a key by (partition, key)."""
     return _pack_partition(partition) + key
 
 
 def places_of(partition: int, keys: Sequence[bytes]) -> list[bytes]:
-    """The places of several keys of one partition."""
+    """Return the sort keys of several keys in the same token range."""
     prefix = _pack_partition(partition)
     return [prefix + key for key in keys]
 
 
 key_of: Callable[[bytes], bytes] = itemgetter(slice(_PARTITION_BYTES, None))
-"""The key of a place."""
+"""Return the key part of a sort key."""
 
 
 def position_of(place: bytes) -> Position:
-    """Partition and key of a place."""
+    """Split a sort key into its token range and key."""
     return Position(int.from_bytes(place[:_PARTITION_BYTES], "big"), key_of(place))

@@ -1,14 +1,15 @@
-"""The key index of an SSTable: in which partitions it has keys that begin with a prefix.
+"""The key index of an SSTable, which finds the token ranges that have keys with a prefix.
 
-Records lie in the order of partition and key, so a prefix would have to be sought in every
-partition. The index has the same places in the order of their keys alone. They are sorted a *run*
-at a time, as the table is written, so that memory stays bounded. A prefix takes one seek in each:
+Records are ordered by (partition, key), so without the index a prefix scan needs a seek in every
+token range. The index holds the same sort keys, ordered by key alone. To bound memory use, they are
+sorted one *run* at a time while the SSTable is written, and a prefix lookup takes one seek per run:
 
-    key_index(run, first, checksum, content)    `first`: the first key of the row, b"" at the start
-    content = msgpack [run, first, following, [place, ...]]
+    key_index(run, first, checksum, content)    `first`: the row's first key; b"" in the first row
+    content = msgpack [run, first, next_key, [sort_key, ...]]
 
-A row is believed as a `block` is: by its checksum, and if what is sought lies between its first key
-and that of the `following` row. Tables of earlier versions have no index until they are merged.
+A row is verified like a `block`: its checksum must match, and the search key must lie between the
+row's first key and `next_key`. SSTables from earlier releases have no index until they are
+compacted.
 """
 
 from __future__ import annotations
@@ -25,10 +26,11 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.storage.sstable.block import header_checksum, key_of
 
 RUN_KEYS: Final = 8192
-"""Sorting holds up the node's loop, so a run is short."""
+"""Keys per run. Runs are short because sorting blocks the node's event loop."""
 ROW_KEYS: Final = 128
 FOUND_MAX: Final = 2048
-"""A prefix with more keys in one table is in most partitions: the index would save little."""
+"""A prefix with more matches in one SSTable occurs in most token ranges, so the index saves little.
+"""
 
 _NEW: Final = """
 CREATE TABLE key_index (
@@ -49,7 +51,7 @@ class _Row(msgspec.Struct, array_like=True, frozen=True, gc=False):
     run: int
     first: bytes
     following: bytes
-    """The first key of the next row; empty in the last of a run."""
+    """First key of the next row, or empty in the last row of a run."""
     places: list[bytes]
 
 
@@ -58,7 +60,7 @@ _decode = msgspec.msgpack.Decoder(_Row).decode
 
 
 class KeyIndexWriter:
-    """Writes the index into a new table. Raises `sqlite3.Error`."""
+    """Writer for the key index of a new SSTable. Its methods raise `sqlite3.Error`."""
 
     def __init__(self, database: sqlite3.Connection, table_id: int) -> None:
         database.execute(_NEW)
@@ -68,23 +70,23 @@ class KeyIndexWriter:
         self._places: list[bytes] = []
 
     def append(self, places: Sequence[bytes]) -> None:
-        """The places of the table's next records."""
+        """Add the sort keys of the SSTable's next records."""
         self._places += places
         while len(self._places) >= RUN_KEYS:
             self.write_run()
 
     def write_run(self) -> None:
-        """Write a full run or, at the end, what is left."""
-        places = sorted(self._places[:RUN_KEYS], key=key_of)
+        """Write one full run, or the remaining keys at the end of the SSTable."""
+        sort_keys = sorted(self._places[:RUN_KEYS], key=key_of)
         del self._places[:RUN_KEYS]
         values: list[bytes | int] = []
         first = b""
-        for start in range(0, len(places), ROW_KEYS):
+        for start in range(0, len(sort_keys), ROW_KEYS):
             end = start + ROW_KEYS
-            following = key_of(places[end]) if end < len(places) else b""
-            content = _encode(_Row(self._run, first, following, places[start:end]))
+            next_key = key_of(sort_keys[end]) if end < len(sort_keys) else b""
+            content = _encode(_Row(self._run, first, next_key, sort_keys[start:end]))
             values += (self._run, first, header_checksum(self._table_id, content), content)
-            first = following
+            first = next_key
         if values:
             rows = ",".join(("(?,?,?,?)",) * (len(values) // 4))
             self._database.execute(f"INSERT INTO key_index VALUES {rows}", values)
@@ -94,25 +96,27 @@ class KeyIndexWriter:
 def places_with(
     connection: sqlite3.Connection, table_id: int, row_count: int, prefix: bytes
 ) -> list[bytes] | None:
-    """The places of all keys that begin with `prefix`, which is not empty.
+    """Return the sort keys of all keys that start with `prefix`, which must not be empty.
 
-    None without an index, or if they are more than `FOUND_MAX`.
-    Raises `CorruptRecordError`, and whatever reading damaged pages does (`sstable.UNREADABLE`).
+    Returns None if the SSTable has no index or there are more than `MATCHES_MAX` matches. Raises
+    `CorruptRecordError` or one of `reader.CORRUPTION_ERRORS`.
     """
     if connection.execute(_EXISTS).fetchone() is None:
         return None
-    found: list[bytes] = []
+    matches: list[bytes] = []
     for run in range(math.ceil(row_count / RUN_KEYS)):
-        sought = prefix
-        while sought.startswith(prefix):
-            row = _row_at(connection, table_id, run, sought)
-            at = bisect_left(row.places, prefix, key=key_of)
-            end = bisect_right(row.places, prefix, key=lambda place: key_of(place)[: len(prefix)])
-            found += row.places[at:end]
-            if len(found) > FOUND_MAX:
+        search_key = prefix
+        while search_key.startswith(prefix):
+            row = _row_at(connection, table_id, run, search_key)
+            begin = bisect_left(row.places, prefix, key=key_of)
+            end = bisect_right(
+                row.places, prefix, key=lambda sort_key: key_of(sort_key)[: len(prefix)]
+            )
+            matches += row.places[begin:end]
+            if len(matches) > FOUND_MAX:
                 return None
-            sought = row.following
-    return found
+            search_key = row.following
+    return matches
 
 
 def _row_at(connection: sqlite3.Connection, table_id: int, run: int, key: bytes) -> _Row:

@@ -1,11 +1,11 @@
-"""The manifest: which SSTables make up the store, and so where the commit log begins.
+"""The manifest, which lists the live SSTables and thereby defines where log replay starts.
 
-A table counts from the moment the manifest names it; a file it does not name is rubbish of a crash.
-Each entry carries what is needed to judge the file (size, row count, lowest and highest key) and
-its Bloom filter, so that even of a lost file it is known which keys it *may* have held.
+An SSTable is live from the moment that the manifest lists it. An unlisted file is left over from a
+crash. Each entry has the data needed to validate the file (size, row count, lowest and highest key)
+and the Bloom filter, so the keys that a lost file *may* have held are still known.
 
-Invariants, checked when it is read: every entry and filter matches its checksum, and the entries
-cover the log segments from 1 on without gap or overlap. So an entry that was lost is noticed.
+Invariants, checked on load: every entry and filter matches its checksum, and the entries cover the
+log segments from 1 onward without gaps or overlaps. A lost entry is therefore detected.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ _FIELDS = TableDescription.__struct_fields__
 
 
 def listed_tables(directory: Path, database: Database) -> list[SSTable]:
-    """The tables of the manifest, newest first, not open.
+    """Return the SSTables in the manifest, newest first and unopened.
 
-    Raises `CorruptRecordError`, `sqlite3.Error`.
+    Raises `CorruptRecordError` or `sqlite3.Error`.
     """
-    # Earlier versions wrote a filter before its table counted, and might end in between.
+    # Earlier releases wrote the filter before the manifest entry, and could crash in between.
     database.execute("DELETE FROM bloom WHERE table_id NOT IN (SELECT table_id FROM manifest)")
     descriptions = sorted(
         map(_description_of, database.execute("SELECT * FROM manifest")),
@@ -62,7 +62,10 @@ def _bloom_of(description: TableDescription, database: Database) -> BloomFilter:
 
 
 def list_table(database: Database, added: SSTable, replaced: Iterable[SSTable]) -> None:
-    """Name a table in the place of others; in a transaction. Raises `sqlite3.Error`."""
+    """Add an SSTable to the manifest and remove those that it replaces.
+
+    Call this inside a transaction. Raises `sqlite3.Error`.
+    """
     for old in replaced:
         table_id = (old.description.table_id,)
         database.execute("DELETE FROM manifest WHERE table_id = ?", table_id)
@@ -74,15 +77,15 @@ def list_table(database: Database, added: SSTable, replaced: Iterable[SSTable]) 
 
 
 def _row_of(description: TableDescription) -> tuple[int | bytes | None, ...]:
-    """An entry of the manifest: the fields in their order, and a checksum of them."""
+    """Return the manifest row for an SSTable: its fields in order, followed by their checksum."""
     fields = msgspec.structs.astuple(description)
     low, high = (end or (None, None) for end in fields[7:9])
     return (*fields[:7], *low, *high, *fields[9:], crc32(_encode(description)))
 
 
 def _description_of(row: Sequence[int | bytes | None]) -> TableDescription:
-    """The reverse of `_row_of`. Raises `CorruptRecordError`."""
-    low, high = (None if row[at] is None else row[at : at + 2] for at in (7, 9))
+    """Decode and verify a manifest row. Raises `CorruptRecordError`."""
+    low, high = (None if row[column] is None else row[column : column + 2] for column in (7, 9))
     fields = zip(_FIELDS, (*row[:7], low, high, *row[11:13]), strict=True)
     try:
         description = msgspec.convert(dict(fields), TableDescription)

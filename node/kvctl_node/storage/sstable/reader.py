@@ -1,18 +1,18 @@
-"""SSTable (sorted string table): an immutable, sorted file of records; here, one SQLite file each.
+"""Reading an SSTable (sorted string table): an immutable SQLite file of sorted records.
 
-    blocks(first, checksum, header, records)    `first` is the first place in the block
-    key_index(...)                              the same places by key alone (`key_index`)
+    blocks(first, checksum, header, records)    `first` is the block's first sort key
+    key_index(...)                              the same sort keys, ordered by key (`key_index`)
 
-Records are stored a block at a time (`block`): about fifteen of them share a row. Tables are
-written once by `sstable_writer` and only read here. They are opened `immutable=1`: no locks, no
-journal, no check for changes. No memory map and a small page cache, so that a node's memory does
-not grow with its data; the operating system's page cache does that work.
+Records are stored in blocks of about fifteen per row (`block`). `writer` creates an SSTable once,
+and this module only reads it. Files are opened with `immutable=1`, which disables locking,
+journaling and change detection. There is no memory map and the page cache is small, so that a
+node's memory use does not grow with its data. The operating system's page cache does the caching.
 
-A table never answers from damage. A get believes a block only if its header's checksum holds and
-the key lies between its first place and the first place of the block after it; then the key is in
-this block or not in the table. The record has a checksum of its own. The lowest and highest key are
-known from the manifest, so no end is open. Whatever cannot be proven raises `CorruptRecordError`:
-it is a copy in need of repair, not proof of absence.
+An SSTable never returns corrupt data. A get trusts a block only if the header's checksum matches
+and the key lies between the block's first sort key and that of the next block. The key is then
+either in this block or not in the SSTable. Each record has its own checksum, and the manifest
+supplies the lowest and highest key, so both ends are verified too. Any read that cannot be verified
+raises `CorruptRecordError`, which means that the record needs repair, not that it is absent.
 """
 
 from __future__ import annotations
@@ -47,73 +47,75 @@ _AT = "SELECT checksum, header, records FROM blocks WHERE first <= ? ORDER BY fi
 RECORD_DAMAGED = "record checksum mismatch"
 
 UNREADABLE = (sqlite3.Error, TypeError, UnicodeDecodeError, msgspec.DecodeError)
-"""What reading damaged pages raises, beside wrong rows: SQLite's own verdict; a column of another
-type than was written; an error message of SQLite's that quotes bytes which are no text."""
+"""Errors that reading a corrupt page can raise: SQLite's own errors, a column of an unexpected
+type, an SQLite error message that quotes invalid UTF-8, and an undecodable header.
+"""
 
 
 class TableDescription(msgspec.Struct, frozen=True, kw_only=True):
-    """What the manifest knows of a table, and against which the table is checked."""
+    """The manifest entry of an SSTable, against which the file is validated."""
 
     table_id: int
     first_segment: int
-    """The first segment of the commit log whose net effect the table holds, and..."""
+    """First commit log segment whose net effect the SSTable holds."""
     last_segment: int
-    """...the last one: newer tables have higher ones."""
+    """Last commit log segment that the SSTable covers. Newer SSTables have higher numbers."""
     last_sequence: int
-    """The last log batch covered."""
+    """Sequence number of the last log batch that the SSTable covers."""
     row_count: int
     file_bytes: int
     file_checksum: int = 0
-    """Not looked at any more: every block has its own. Earlier versions wrote one."""
+    """Unused, because every block has its own checksum. Earlier releases wrote this field."""
     low: Position | None
     high: Position | None
-    """First and last key; None in a table without rows (everything merged into it was dropped)."""
+    """Last key (`low` is the first). Both are None if compaction left the SSTable empty."""
     bloom_bytes: int
     bloom_checksum: int
 
     @property
     def file_name(self) -> str:
-        """Name of the table's file in the directory `sstables`."""
+        """Name of the SSTable's file in the `sstables` directory."""
         return table_file_name(self.table_id)
 
 
 def table_file_name(table_id: int) -> str:
-    """Tables are numbered in the order in which they are made."""
+    """Return the file name for a table ID. IDs are assigned in order of creation."""
     return f"{table_id:08d}.sqlite"
 
 
 class SSTable:
-    """One table, to be opened by the thread that reads from it."""
+    """One SSTable file. It must be opened by the thread that reads from it."""
 
     def __init__(self, directory: Path, description: TableDescription, bloom: BloomFilter) -> None:
         self.description = description
         self.bloom = bloom
         self.path = directory / description.file_name
         self.damage = ""
-        """Why this table is in quarantine, "" if it is not. Reads that need it are then answered
-        only as far as they can be proven."""
+        """Why the SSTable is quarantined, or "" if it is not. A quarantined SSTable still serves
+        the reads that it can verify.
+        """
         self.holes = frozenset[int]()
-        """The partitions in which something of it cannot be read, once a salvage has found out."""
+        """Token ranges with unreadable data. Empty until a salvage has identified them."""
         self.given_up = frozenset[int]()
-        """The partitions in which the node does without what cannot be read of it."""
+        """Token ranges in which the node has abandoned this SSTable's unreadable data."""
         self.low = b"" if description.low is None else place_of(*description.low)
         self.high = b"" if description.high is None else place_of(*description.high)
         self._connection: sqlite3.Connection | None = None
         self._latest: Block | None = None
-        """The block that was read last. Who asks for many keys asks in order: the next is there."""
+        """The last block read. Bulk reads are in key order, so the next key is often in it."""
         self._prefix = b""
-        """The prefix that was sought last, and..."""
+        """The prefix of the last key index lookup."""
         self._of_prefix: set[int] | None = None
-        """...the partitions that have it; None if the index does not tell."""
+        """Token ranges that contain `_cached_prefix`, or None if the index cannot tell."""
 
     def condemn(self, reason: str) -> None:
-        """It is damaged: quarantine."""
+        """Mark the SSTable as corrupt. The first reason is kept."""
         self.damage = self.damage or reason
 
     def connect(self) -> sqlite3.Connection | None:
-        """A connection to the file; None if it is no database any more: then it is condemned.
+        """Return a new connection. If the file cannot be opened, quarantine it and return None.
 
-        Raises `OSError` if no file at all can be opened any more: that is no damage.
+        Raises `OSError` if file descriptors are exhausted, which does not indicate corruption.
         """
         try:
             with self.path.open("rb") as file:
@@ -134,53 +136,55 @@ class SSTable:
         return connection
 
     def open(self) -> None:
-        """Raises `OSError` as `connect` does."""
+        """Open the file for reading. Raises `OSError` if file descriptors are exhausted."""
         self._connection = self.connect()
 
     def close(self) -> None:
-        """Release the file."""
         self._latest = None
         if self._connection is not None:
             self._connection.close()
             self._connection = None
 
     def find(self, place: bytes) -> Record | Absent | None:
-        """The record, None if the key was dropped, `ABSENT` if provably not in this table.
+        """Return a key's record, None if it was dropped, or `ABSENT` if it is not in this table.
 
         Raises `CorruptRecordError`.
         """
         if not self.low <= place <= self.high:
             return ABSENT
         block = self._block_at(place)
-        places = block.header.places
-        at = bisect_left(places, place)
-        if at == len(places) or places[at] != place:
+        sort_keys = block.header.places
+        index = bisect_left(sort_keys, place)
+        if index == len(sort_keys) or sort_keys[index] != place:
             return ABSENT
-        payloads = block.payloads(at, at + 1)
+        payloads = block.payloads(index, index + 1)
         if payloads is None:
             self._corrupt(RECORD_DAMAGED)
         return decode_payload(payloads[0])
 
     def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Places from `start` up to `stop`, in order, and their payloads.
+        """Yield (sort key, payload) for the keys in [start, stop), in order.
 
-        Gapless, or `CorruptRecordError`.
+        Raises `CorruptRecordError` instead of skipping unreadable records.
         """
-        place = max(start, self.low)
-        while place < stop and place <= self.high:
-            block = self._block_at(place)
-            places = block.header.places
-            at, end = bisect_left(places, place), bisect_left(places, stop)
-            payloads = block.payloads(at, end)
+        sort_key = max(start, self.low)
+        while sort_key < stop and sort_key <= self.high:
+            block = self._block_at(sort_key)
+            sort_keys = block.header.places
+            begin, end = bisect_left(sort_keys, sort_key), bisect_left(sort_keys, stop)
+            payloads = block.payloads(begin, end)
             if payloads is None:
                 self._corrupt(RECORD_DAMAGED)
-            yield from zip(places[at:end], payloads, strict=True)
-            if end < len(places) or not block.header.following:
+            yield from zip(sort_keys[begin:end], payloads, strict=True)
+            if end < len(sort_keys) or not block.header.following:
                 return
-            place = block.header.following
+            sort_key = block.header.following
 
     def may_have(self, partition: int, prefix: bytes) -> bool:
-        """False: no key of the partition begins with `prefix`. Raises `CorruptRecordError`."""
+        """Return False if the token range definitely has no key that starts with `prefix`.
+
+        Raises `CorruptRecordError`.
+        """
         if prefix != self._prefix:
             self._of_prefix, self._prefix = self._partitions_with(prefix), prefix
         return self._of_prefix is None or partition in self._of_prefix
@@ -190,16 +194,20 @@ class SSTable:
         if connection is None or self.damage:
             return None
         try:
-            places = places_with(connection, table.table_id, table.row_count, prefix)
+            sort_keys = places_with(connection, table.table_id, table.row_count, prefix)
         except (CorruptRecordError, *UNREADABLE) as error:
             self._corrupt(f"cannot read the key index ({error})", error)
-        return None if places is None else {position_of(one).partition for one in places}
+        return (
+            None
+            if sort_keys is None
+            else {position_of(sort_key).partition for sort_key in sort_keys}
+        )
 
     def _block_at(self, place: bytes) -> Block:
-        """The block that holds everything between its first place, and so `place`, and the next."""
-        latest = self._latest
-        if latest is not None and latest.header.places[0] <= place < latest.header.following:
-            return latest
+        """Return the verified block whose key range covers `sort_key`."""
+        cached = self._latest
+        if cached is not None and cached.header.places[0] <= place < cached.header.following:
+            return cached
         if self._connection is None:
             self._corrupt(self.damage or "the file is closed")
         try:

@@ -1,11 +1,11 @@
-"""How a record is written down, and how damage to it is noticed.
+"""The on-disk encoding of records.
 
-A record is kept as a *payload*: its msgpack encoding, or nil for a removal marker (a key whose copy
-was dropped, so that older SSTables must not answer for it). Payloads meet the disk in two shapes,
-both with a CRC-32, because SQLite itself keeps no checksums and would hand out flipped bits:
+A record is stored as a *payload*: its msgpack encoding, or nil for a removal marker. A removal
+marker means that the node dropped the key, so older SSTables must not be consulted for it. SQLite
+has no checksums and would return flipped bits, so both containers of payloads carry a CRC-32:
 
-* **log batch**: everything one turn wrote, as one blob (see `commit_log`);
-* **block**: some consecutive records of an SSTable, under a header that lists them (see `block`).
+* **log batch**: all writes of one turn, as one blob (see `commit_log`).
+* **block**: consecutive records of an SSTable, with a header that lists them (see `block`).
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ class Absent(Enum):
 
 
 ABSENT: Final = Absent.ABSENT
-"""This place says nothing about the key: look in the next older one. None says it was dropped."""
+"""Lookup result meaning "no entry here; try the next older source". None means "dropped"."""
 
 _PAYLOAD_DECODER: msgspec.msgpack.Decoder[Record | None] = msgspec.msgpack.Decoder(Record | None)
 
 encode_payload = msgspec.msgpack.Encoder().encode
-"""Record | None -> payload."""
+"""Encode a record, or None for a removal marker, as a payload."""
 
 DROPPED_PAYLOAD: Final = encode_payload(None)
 
 
 def decode_payload(payload: bytes) -> Record | None:
-    """The record of a payload, None for a removal marker. Raises `CorruptRecordError`."""
+    """Decode a payload, returning None for a removal marker. Raises `CorruptRecordError`."""
     try:
         return _PAYLOAD_DECODER.decode(payload)
     except msgspec.DecodeError as error:

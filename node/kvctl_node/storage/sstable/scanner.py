@@ -1,13 +1,13 @@
-"""Reading a whole table, from its first record to its last, for a merge.
+"""Sequential reading of an entire SSTable, for compaction and salvage.
 
-Only what is proven is read. A block is believed under the same conditions as ever: its header's
-checksum, and its place behind the block before it. Each of its records has a checksum of its own.
-Rows are fetched one by one, by their row number, which is the order in which they were written. So
-a page that SQLite cannot read costs the rows on it and no others.
+Only verified data is returned. As in a get, a block is trusted only if its header's checksum
+matches and it follows the previous block, and each record has its own checksum. Rows are fetched
+individually by row ID, which is their insertion order, so an unreadable SQLite page loses only the
+rows on it.
 
-What is missing shows as a hole between the place where the next block should have begun and the one
-where it does. `lost_partitions` has every partition that a hole touches: elsewhere nothing is
-missing. A sound table has no holes.
+Missing data appears as a *hole* between the sort key at which the next block should start and the
+one at which it does. `lost_partitions` contains every token range that overlaps a hole, and all
+other ranges are complete. An intact SSTable has no holes.
 """
 
 from __future__ import annotations
@@ -34,22 +34,22 @@ _ROW = f"SELECT {COLUMNS} FROM blocks WHERE rowid = ?"
 
 
 class TableReader:
-    """One table, read ahead by a block or more. Used once, on a background thread."""
+    """A single-use, buffered scan of one SSTable. Runs in a background thread."""
 
     def __init__(self, table: SSTable) -> None:
         self.lost_partitions: set[int] = set()
-        """Partitions of which something is missing, as far as the table was read."""
+        """Token ranges in which unreadable data has been found so far."""
         self.places: list[bytes] = []
-        """What was read and not taken yet, in order, and..."""
+        """Buffered sort keys that have not been taken yet, in ascending order."""
         self._payloads: list[bytes] = []
-        """...the record of each."""
+        """Payload of each entry in `sort_keys`."""
         self._table = table
         self._batches = self._read()
         self._holes: deque[tuple[bytes, bytes]] = deque()
-        """Ascending, both ends included."""
+        """(first, last) sort key of each hole, inclusive, in ascending order."""
 
     def read_ahead(self) -> bool:
-        """Have `READ_AHEAD_ROWS` in memory, or all that is left; False if that is nothing."""
+        """Buffer `READ_AHEAD_ROWS` entries, or all that remain. Return False if there are none."""
         while len(self.places) < READ_AHEAD_ROWS:
             batch = next(self._batches, None)
             if batch is None:
@@ -59,15 +59,17 @@ class TableReader:
         return bool(self.places)
 
     def take(self, bound: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Remove and return what was read up to and including the place `bound`."""
+        """Remove and return the buffered entries up to and including the sort key `bound`."""
         count = bisect_right(self.places, bound)
         taken = zip(self.places[:count], self._payloads[:count], strict=True)
         del self.places[:count], self._payloads[:count]
         return taken
 
     def hides(self, place: bytes) -> bool:
-        """Whether the table may have held this place where it cannot be read, of those up to which
-        it was read. Ask in ascending order."""
+        """Return whether `sort_key` falls into a hole and matches the SSTable's Bloom filter.
+
+        Pass sort keys in ascending order, and only those that the scan has already reached.
+        """
         holes = self._holes
         while holes and holes[0][1] < place:
             holes.popleft()
@@ -75,35 +77,35 @@ class TableReader:
         return bool(holes) and holes[0][0] <= place and may_hold(hash_of(key_of(place)))
 
     def _read(self) -> Iterator[Batch]:
-        """Every record that is proven, in ascending order, a block at a time."""
+        """Yield every verified record in ascending order, one block at a time."""
         expected, last = self._table.low, self._table.high
         if not last:
             return
         for block in sound_blocks(self._table):
-            places = block.header.places
-            if places[0] < expected or places[-1] > last:
-                continue  # from another place, or another table
-            if places[0] > expected:
-                self._lose(expected, places[0])
+            sort_keys = block.header.places
+            if sort_keys[0] < expected or sort_keys[-1] > last:
+                continue  # The block is misplaced or belongs to another SSTable.
+            if sort_keys[0] > expected:
+                self._lose(expected, sort_keys[0])
             payloads = block.payloads()
-            yield self._sound_records(block) if payloads is None else (places, payloads)
-            if places[-1] == last:
+            yield self._sound_records(block) if payloads is None else (sort_keys, payloads)
+            if sort_keys[-1] == last:
                 return
-            # A block that names no follower though it is not the last cannot be the table's own.
-            expected = block.header.following or places[-1]
+            # A block that has no successor but is not the last cannot belong to this SSTable.
+            expected = block.header.following or sort_keys[-1]
         self._lose(expected, last)
 
     def _sound_records(self, block: Block) -> Batch:
-        places: list[bytes] = []
+        sort_keys: list[bytes] = []
         payloads: list[bytes] = []
-        for at, place in enumerate(block.header.places):
-            sound = block.payloads(at, at + 1)
-            if sound is None:
-                self._lose(place, place)
+        for index, sort_key in enumerate(block.header.places):
+            intact = block.payloads(index, index + 1)
+            if intact is None:
+                self._lose(sort_key, sort_key)
             else:
-                places.append(place)
-                payloads += sound
-        return places, payloads
+                sort_keys.append(sort_key)
+                payloads += intact
+        return sort_keys, payloads
 
     def _lose(self, start: bytes, stop: bytes) -> None:
         self._table.condemn("some records are unreadable")
@@ -113,13 +115,14 @@ class TableReader:
 
 
 def sound_blocks(table: SSTable) -> Iterator[Block]:
-    """Every block whose header is sound, as far as SQLite gets at them. Raises as `connect` does.
+    """Yield every block that SQLite can read and whose header is intact.
 
-    How many there are cannot be asked of a damaged file; there are no more than records.
+    A corrupt file cannot report its number of blocks, so the number of records serves as an upper
+    bound. Raises `OSError` if file descriptors are exhausted.
     """
     connection = table.connect()
     if connection is None:
-        return  # nothing of it can be read: all is one hole
+        return  # The entire SSTable is one hole.
     with closing(connection):
         for number in range(1, table.description.row_count + 1):
             block = _block(connection, table.description.table_id, number)
@@ -134,6 +137,6 @@ def _block(connection: sqlite3.Connection, table_id: int, number: int) -> Block 
         _, checksum, header, records = connection.execute(_ROW, (number,)).fetchone()
         if header_checksum(table_id, header) == checksum:
             return decode_block(header, records)
-    except UNREADABLE:  # a row that is missing is a `TypeError`
+    except UNREADABLE:  # A missing row raises `TypeError`.
         return None
     return None

@@ -1,9 +1,8 @@
-"""The SSTables that make up the store now, newest first, and how a read goes through them.
+"""The set of live SSTables, and key lookup across them.
 
-A get asks the Bloom filters of all tables (`bloom_filter`), and opens those that say "maybe", from
-the newest to the oldest; the first table that knows the key answers. With one false maybe in a
-thousand, a get costs little more than one look into one table, however many there are. Recent
-answers are kept (`answer_cache`).
+A get checks every SSTable's Bloom filter, then reads the candidates from newest to oldest until one
+has an entry for the key. With about one false positive in a thousand, a get costs little more than
+one SSTable read, regardless of the number of SSTables. Recent results are cached (`row_cache`).
 """
 
 from __future__ import annotations
@@ -27,58 +26,58 @@ TABLES_DIRECTORY = "sstables"
 
 
 class TableSet:
-    """All tables the manifest names, open for reading on the loop's thread."""
+    """All SSTables in the manifest, open for reading on the event loop thread."""
 
     def __init__(self, directory: Path, database: Database) -> None:
-        """Unusable tables are in quarantine, not left out.
+        """Open the SSTables in the manifest. Unusable ones are quarantined, not omitted.
 
-        Raises `CorruptRecordError`, `sqlite3.Error`, `OSError`.
+        Raises `CorruptRecordError`, `sqlite3.Error` or `OSError`.
         """
         self.directory = directory
         self.newest_first = listed_tables(directory, database)
         self.new_ids = count(
             1 + max((table.description.table_id for table in self.newest_first), default=0)
         )
-        """Of tables that are made from now on."""
+        """Source of IDs for new SSTables."""
         self.answers = AnswerCache()
-        """To be emptied by who changes what the tables say."""
+        """Recent lookup results. Code that changes the SSTables' contents must invalidate them."""
         self.bloom_negatives = 0
         self.bloom_hits = 0
         self.bloom_false_positives = 0
         self.corrupt_records = 0
-        """Reads that failed because of damage."""
+        """Number of reads that failed because of corruption."""
         self._database = database
         for table in self.newest_first:
             table.open()
 
     @property
     def released(self) -> tuple[int, int]:
-        """The newest segment and the newest batch of the log that are in tables; zeros for none."""
+        """The last (segment, sequence) of the commit log that has been flushed, or (0, 0)."""
         if not self.newest_first:
             return 0, 0
         newest = self.newest_first[0].description
         return newest.last_segment, newest.last_sequence
 
     def find(self, partition: int, key: bytes) -> Record | None:
-        """The newest record in any table, None if there is none. Raises `CorruptRecordError`."""
+        """Return the key's newest record in any SSTable, or None. Raises `CorruptRecordError`."""
         if not self.newest_first:
             return None
-        answer = self.answers.get(key)
-        return self._search(place_of(partition, key), key) if answer is ABSENT else answer
+        cached = self.answers.get(key)
+        return self._search(place_of(partition, key), key) if cached is ABSENT else cached
 
     def _search(self, place: bytes, key: bytes) -> Record | None:
         key_hash = hash_of(key)
-        maybe = [table for table in self.newest_first if table.bloom.may_contain(key_hash)]
-        self.bloom_negatives += len(self.newest_first) - len(maybe)
-        if not maybe:
-            return None  # what the filters alone can say is found out again as quickly
+        candidates = [table for table in self.newest_first if table.bloom.may_contain(key_hash)]
+        self.bloom_negatives += len(self.newest_first) - len(candidates)
+        if not candidates:
+            return None  # Not cached, because the Bloom filters are just as fast as the cache.
         try:
-            for table in maybe:
-                found = table.find(place)
-                if found is not ABSENT:
+            for table in candidates:
+                record = table.find(place)
+                if record is not ABSENT:
                     self.bloom_hits += 1
-                    self.answers.put(key, found)
-                    return found
+                    self.answers.put(key, record)
+                    return record
                 self.bloom_false_positives += 1
         except CorruptRecordError:
             self.corrupt_records += 1
@@ -87,19 +86,19 @@ class TableSet:
         return None
 
     def may_hold(self, hashes: Sequence[KeyHash]) -> set[int]:
-        """Which keys, by the index of their hashes, the filters cannot exclude. HOT PATH."""
-        maybe: set[int] = set()
+        """Return the indexes of the hashes that the Bloom filters cannot rule out. HOT PATH."""
+        candidates: set[int] = set()
         for table in self.newest_first:
-            maybe.update(table.bloom.any_of(hashes))
-        self.bloom_negatives += len(self.newest_first) * (len(hashes) - len(maybe))
-        return maybe
+            candidates.update(table.bloom.any_of(hashes))
+        self.bloom_negatives += len(self.newest_first) * (len(hashes) - len(candidates))
+        return candidates
 
     def install(self, added: SSTable, replaced: Sequence[SSTable]) -> None:
-        """Put a new table in the place of others, in the manifest and here.
+        """Replace the `replaced` SSTables with `added`, both in the manifest and in memory.
 
-        Raises `OSError`, `sqlite3.Error`; it can be tried again then.
+        Raises `OSError` or `sqlite3.Error`, after which the call can be retried.
         """
-        added.damage = ""  # a try before this one may have failed for a passing reason
+        added.damage = ""  # A previous attempt may have failed for a transient reason.
         added.open()
         try:
             if added.damage:
@@ -112,7 +111,7 @@ class TableSet:
         self.replace(added, replaced)
 
     def replace(self, added: SSTable, replaced: Sequence[SSTable]) -> None:
-        """Read from an open table instead of others."""
+        """Swap in an open SSTable for the `replaced` ones, without updating the manifest."""
         for table in replaced:
             table.close()
         kept = [table for table in self.newest_first if table not in replaced]
@@ -121,17 +120,17 @@ class TableSet:
         )
 
     def damaged(self) -> list[SSTable]:
-        """The tables in quarantine, oldest first."""
+        """Return the quarantined SSTables, oldest first."""
         return [table for table in reversed(self.newest_first) if table.damage]
 
     def remove_unlisted(self) -> None:
-        """Remove files that a crash left unfinished or unlisted. Not while any are being made."""
+        """Delete files that are not in the manifest. Never call this while writing an SSTable."""
         listed = [table.path for table in self.newest_first]
         for path in self.directory.iterdir():
             if path not in listed:
                 path.unlink()
 
     def close(self) -> None:
-        """Release all files."""
+        """Close all SSTables."""
         for table in self.newest_first:
             table.close()

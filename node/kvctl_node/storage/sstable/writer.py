@@ -1,14 +1,14 @@
-"""Writing an SSTable: blocks in order into a new file, which gets its name only when whole.
+"""Writing an SSTable to a temporary file that is renamed once it is complete.
 
     NNNNNNNN.sqlite.tmp   bulk load, no journal, nothing synced yet
     sync, rename, sync the directory
     NNNNNNNN.sqlite       complete; not yet in the manifest
 
-A crash leaves a file that no manifest names, and the next start removes it. Blocks go in several to
-a statement: SQLite then works through all of them without the interpreter lock, where
-`executemany` would take and release it for every one, and stall under a busy loop.
+A crash leaves an unlisted file, which the node deletes at its next start. Each INSERT writes
+several blocks, so that SQLite processes all of them without holding the GIL. `executemany` would
+reacquire the GIL for every block, and stall while the event loop is busy.
 
-Runs on a background thread, and calls `on_step` after each bounded step.
+The writer runs in a background thread and calls `on_step` after each bounded step.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ CREATE TABLE blocks (
 
 
 class Span(NamedTuple):
-    """The net effect of which segments of the commit log a table holds."""
+    """The commit log segments whose net effect an SSTable holds."""
 
     first_segment: int
     last_segment: int
@@ -61,49 +61,49 @@ class Span(NamedTuple):
 
 
 class _BlockWriter:
-    """Puts records into blocks, and these into a new file."""
+    """Writer that groups records into blocks and inserts them into a new SSTable file."""
 
     def __init__(self, database: sqlite3.Connection, table_id: int) -> None:
         self.row_count = 0
         self.low = self.high = b""
-        """First and last place."""
+        """First and last sort key appended so far."""
         self._database = database
         self._table_id = table_id
         self._places: list[bytes] = []
         self._payloads: list[bytes] = []
 
     def append(self, batch: Batch) -> None:
-        """Add records after all earlier ones, in strictly ascending order. `sqlite3.Error`."""
-        places, payloads = batch
-        if not places:
+        """Append records, whose sort keys must be strictly ascending. Raises `sqlite3.Error`."""
+        sort_keys, payloads = batch
+        if not sort_keys:
             return
-        assert self.high < places[0]
-        self.low, self.high = self.low or places[0], places[-1]
-        self.row_count += len(places)
-        self._places += places
+        assert self.high < sort_keys[0]
+        self.low, self.high = self.low or sort_keys[0], sort_keys[-1]
+        self.row_count += len(sort_keys)
+        self._places += sort_keys
         self._payloads += payloads
         self.write()
 
     def write(self, *, last: bool = False) -> None:
-        """Write every full block whose following place is known, or, at the end, everything."""
-        places, payloads = self._places, self._payloads
-        if not places:
+        """Write each full block whose successor is known. With `last`, write all that remain."""
+        sort_keys, payloads = self._places, self._payloads
+        if not sort_keys:
             return
-        count = entries_per_block(places, payloads)
-        ends = list(range(count, len(places), count))
+        count = entries_per_block(sort_keys, payloads)
+        ends = list(range(count, len(sort_keys), count))
         if last:
-            ends.append(len(places))
+            ends.append(len(sort_keys))
         values: list[bytes | int] = []
         start = 0
         for end in ends:
-            following = places[end] if end < len(places) else b""
-            header, records = encode_block(following, places[start:end], payloads[start:end])
-            values += (places[start], header_checksum(self._table_id, header), header, records)
+            next_sort_key = sort_keys[end] if end < len(sort_keys) else b""
+            header, records = encode_block(next_sort_key, sort_keys[start:end], payloads[start:end])
+            values += (sort_keys[start], header_checksum(self._table_id, header), header, records)
             start = end
         if values:
             rows = ",".join(("(?,?,?,?)",) * len(ends))
             self._database.execute(f"INSERT INTO blocks ({COLUMNS}) VALUES {rows}", values)
-            del places[:start], payloads[:start]
+            del sort_keys[:start], payloads[:start]
 
 
 def build_table(
@@ -116,18 +116,19 @@ def build_table(
     work: str,
     on_step: OnStep,
 ) -> SSTable:
-    """Make a table of `batches` (in order), which are what these segments of the log hold.
+    """Write the sorted `batches` to a new SSTable that covers the log segments in `span`.
 
-    It is not open, and no manifest names it. Raises `sqlite3.Error` or `OSError`; then it leaves no
-    file. `work`, "flush" or "compaction", is the first part of the crash points that are passed.
-    Never synced twice after a failure: once fsync fails, what the file holds is unknown, so a retry
-    starts over with a new file.
+    The result is unopened and not in the manifest. `job_name` is "flush" or "compaction", and
+    prefixes the names of the crash points passed to `on_step`.
+
+    Raises `sqlite3.Error` or `OSError`, and then leaves no file behind. After a failed fsync the
+    file's content is unknown, so a retry starts over with a new file instead of syncing again.
     """
     path = directory / table_file_name(table_id)
     temporary = path.with_suffix(".tmp")
-    with ExitStack() as unfinished:
-        unfinished.callback(temporary.unlink, missing_ok=True)
-        unfinished.callback(path.unlink, missing_ok=True)
+    with ExitStack() as cleanup:
+        cleanup.callback(temporary.unlink, missing_ok=True)
+        cleanup.callback(path.unlink, missing_ok=True)
         temporary.unlink(missing_ok=True)
         with closing(sqlite3.connect(temporary, isolation_level=None)) as database:
             database.executescript(NEW_FILE)
@@ -157,14 +158,14 @@ def build_table(
             bloom_bytes=len(filter_bytes),
             bloom_checksum=crc32(filter_bytes),
         )
-        unfinished.pop_all()
+        cleanup.pop_all()
     return SSTable(directory, description, bloom)
 
 
 def flush(
     directory: Path, memtable: Memtable, table_id: int, bloom_bits_per_key: int, on_step: OnStep
 ) -> SSTable:
-    """Make a table of a frozen memtable; as `build_table`."""
+    """Write a frozen memtable to a new SSTable. See `build_table` for the errors."""
     span = Span(memtable.segment, memtable.segment, memtable.last_sequence)
     bloom = BloomFilter.for_keys(len(memtable.entries), bloom_bits_per_key)
     batches = memtable.batches()
