@@ -1,8 +1,8 @@
-"""Which boot of the machine this is: tells a restarted process from a restarted machine.
+"""The host's boot ID, which distinguishes a host reboot from a process restart.
 
-With `durability = "os"` a commit survives the death of the process but not of the machine. A node
-that finds another boot id than at its last commit, and no mark of a clean stop, knows that its last
-commits may be missing, and takes a new actor epoch before it coordinates anything.
+With `durability = "os"`, a commit survives a process crash but not a host crash. If the boot ID has
+changed since the last commit and the node did not stop cleanly, its last commits may be missing.
+The node then starts a new actor epoch before it coordinates any request.
 """
 
 from __future__ import annotations
@@ -15,29 +15,32 @@ _LINUX_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 def read_boot_id() -> str:
-    """A string that stays the same until the machine boots again.
+    """Return a string that stays the same until the host reboots.
 
-    Where there is no telling it is a new one every time: better a needless actor epoch than a
-    repeated dot.
+    If the boot ID is unavailable, return a new random string on every call, because an unnecessary
+    actor epoch is safer than a reused dot.
     """
     if sys.platform == "darwin":
-        found = _read_sysctl("kern.bootsessionuuid")
+        boot_id = _read_sysctl("kern.bootsessionuuid")
     else:
         try:
-            found = _LINUX_BOOT_ID.read_text("ascii").strip()
+            boot_id = _LINUX_BOOT_ID.read_text("ascii").strip()
         except OSError:
-            found = ""
-    return found or f"unknown-{os.urandom(16).hex()}"
+            boot_id = ""
+    return boot_id or f"unknown-{os.urandom(16).hex()}"
 
 
 def _read_sysctl(name: str) -> str:
-    """Ask the kernel through its command; the import is not paid for where there is a file."""
+    """Return a kernel value from the `sysctl` command, or "" if the command fails.
+
+    `subprocess` is imported here so that Linux, which reads a file instead, does not load it.
+    """
     import subprocess
 
     try:
-        answer = subprocess.run(
+        result = subprocess.run(
             ["/usr/sbin/sysctl", "-n", name], capture_output=True, text=True, timeout=5, check=True
         )
     except (OSError, subprocess.SubprocessError):
         return ""
-    return answer.stdout.strip()
+    return result.stdout.strip()

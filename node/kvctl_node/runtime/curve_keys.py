@@ -1,19 +1,20 @@
-"""CURVE key pairs: who may connect, as files in one directory.
+"""CURVE key pairs, stored as files in one directory, which determine who may connect.
 
-Every socket of a cluster speaks CURVE (RFC 26): both ends own a Curve25519 key pair, the client
-end knows the server's public key beforehand, and the server end checks the client's against an
-allow-list (see `authenticator`). Each node has a pair, and all of a cluster's clients share one:
+Every socket in a cluster uses CURVE (RFC 26). Both ends have a Curve25519 key pair. The connecting
+side knows the server's public key in advance, and the server checks the connecting side's key
+against an allowlist (see `transport.authenticator`). Each node has its own pair, and all clients of
+a cluster share one:
 
     keys/           mode 0700
       n1.key        mode 0600, JSON {"public": ..., "secret": ...}, both in Z85
       n2.key
-      client.key    what kvctl and applications connect with
+      client.key    used by kvctl and applications
 
-A key file without a secret names somebody who is known but runs elsewhere: on a second host a
-node needs its own secret and only the public halves of the others.
+A key file without a secret key identifies a party that runs elsewhere. On a second host, a node
+needs its own secret key but only the public keys of the others.
 
-Invariants: a secret is never in a file that others can read, neither while it is written nor
-after; existing keys are never replaced.
+Invariants: a secret key is never in a file that other users can read, even while it is being
+written, and existing keys are never replaced.
 """
 
 from __future__ import annotations
@@ -40,32 +41,32 @@ _Z85_KEY_CHARS = 40
 
 
 class CurveKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A Curve25519 pair, each half 40 characters of Z85 (32 bytes). `secret` may be ""."""
+    """A Curve25519 key pair. Each key is 32 bytes in Z85 (40 characters); `secret` may be ""."""
 
     public: str
     secret: str = ""
 
     def public_bytes(self) -> bytes:
-        """The public half as ZAP presents it: 32 bytes."""
+        """Return the public key as 32 raw bytes, the form that ZAP uses."""
         return bytes(z85.decode(self.public.encode("ascii")))
 
 
 _DECODER = msgspec.json.Decoder(CurveKey)
-"""Made with the module, as that of `kvctl_node.config`."""
+"""Created on import for thread safety, like the decoder in `kvctl_node.config.loader`."""
 
 
 def key_path(keys_dir: Path, name: str) -> Path:
-    """Where the key of a node, or of the clients (`CLIENT_KEY_NAME`), is kept."""
+    """Return the path of a node's key file, or of the clients' for `CLIENT_KEY_NAME`."""
     return keys_dir / f"{name}{KEY_SUFFIX}"
 
 
 def create_keys(keys_dir: Path, names: Iterable[str]) -> None:
-    """Make a key for each named node and one for the clients; keys that exist stay as they are.
+    """Create a key pair for each named node and one for the clients, keeping existing keys.
 
-    Raises `ConfigError` when a name cannot be used or the directory cannot be written.
+    Raises `ConfigError` if a name is invalid or the directory is not writable.
     """
-    wanted = list(names)
-    for name in wanted:
+    node_names = list(names)
+    for name in node_names:
         if not NAME_PATTERN.match(name) or name == CLIENT_KEY_NAME:
             raise ConfigError(
                 f"cannot create a key for invalid node name {name!r}",
@@ -74,36 +75,40 @@ def create_keys(keys_dir: Path, names: Iterable[str]) -> None:
     try:
         keys_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         keys_dir.chmod(0o700)
-        for name in [*wanted, CLIENT_KEY_NAME]:
+        for name in [*node_names, CLIENT_KEY_NAME]:
             _create_key(key_path(keys_dir, name))
     except OSError as error:
         raise ConfigError(f"cannot create keys in {keys_dir}: {error.strerror}") from error
 
 
 def _create_key(path: Path) -> None:
-    """Write a fresh pair under a temporary name, then move it into place unless one is there."""
+    """Atomically create a key file with a new pair, unless the file already exists."""
     if path.exists():
         return
     public, secret = zmq.curve_keypair()
     document = msgspec.json.encode(CurveKey(public.decode("ascii"), secret.decode("ascii")))
-    draft = path.with_name(f".{path.name}.{os.getpid()}")
-    draft.unlink(missing_ok=True)
-    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    temporary.unlink(missing_ok=True)
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "wb") as file:
         file.write(document)
         file.flush()
         os.fsync(file.fileno())
     try:
-        # A hard link fails if the name exists: of two creators at once, exactly one wins.
-        path.hardlink_to(draft)
+        # Linking fails if the name exists, so exactly one of two concurrent creators wins.
+        path.hardlink_to(temporary)
     except FileExistsError:
         pass
     finally:
-        draft.unlink()
+        temporary.unlink()
 
 
 def load_key(path: Path) -> CurveKey:
-    """Read a whole pair. Raises `ConfigError` if it is missing, exposed, damaged or half."""
+    """Read a complete key pair.
+
+    Raises `ConfigError` if the file is missing, corrupt, accessible to other users, or has no
+    secret key.
+    """
     key = load_public_key(path)
     if not key.secret:
         raise ConfigError(
@@ -114,7 +119,7 @@ def load_key(path: Path) -> CurveKey:
 
 
 def load_public_key(path: Path) -> CurveKey:
-    """Read a key file that may lack its secret. Raises `ConfigError`."""
+    """Read a key file in which the secret key is optional. Raises `ConfigError`."""
     try:
         with path.open("rb") as file:
             mode = os.fstat(file.fileno()).st_mode
@@ -141,7 +146,7 @@ def load_public_key(path: Path) -> CurveKey:
 
 
 def _check_half(path: Path, text: str) -> None:
-    """Refuse anything but 32 bytes in Z85, before libzmq sees it."""
+    """Raise `ConfigError` unless `text` is 32 bytes in Z85, so libzmq never sees a bad key."""
     try:
         if len(text) != _Z85_KEY_CHARS or len(z85.decode(text.encode("ascii"))) != 32:
             raise ValueError("wrong length")
@@ -150,9 +155,9 @@ def _check_half(path: Path, text: str) -> None:
 
 
 def read_public_keys(keys_dir: Path) -> tuple[dict[bytes, str], list[ConfigError]]:
-    """All public keys of a directory as 32 bytes → owner's name, and what could not be read.
+    """Return a map from raw public key to owner name, and an error for each unreadable file.
 
-    A damaged file takes away one owner's access, not everybody's.
+    A corrupt key file locks out only its own owner.
     """
     owners: dict[bytes, str] = {}
     unreadable: list[ConfigError] = []

@@ -1,9 +1,9 @@
-"""Ends a node whose directory was removed, moved or replaced. It checks once a second.
+"""A once-per-second check that stops a node whose directory was deleted, moved or replaced.
 
-What such a node stores would be lost with its process. And what it writes by name (tables, logs,
-the end of SQLite's log) would land in the directory that is there now. A turn that stores something
-is not answered from the moment the files are deleted (`kvctl_node.storage.disk.commit_marker`);
-this is for a node that stores nothing, and for directories that were moved.
+Anything that such a node stores would be lost when its process exits, and files that it opens by
+name (SSTables, logs, SQLite's write-ahead log) would land in the replacement directory. A turn that
+writes already fails once the files are deleted (`kvctl_node.storage.disk.commit_marker`). This
+check covers nodes that are not writing, and directories that were moved.
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ INTERVAL_S = 1.0
 
 
 class DirectoryWatch:
-    """Calls `check`, which raises `DirectoryGoneError`, every `INTERVAL_S` seconds."""
+    """A timer that calls `check` every `INTERVAL_S`. `check` raises `DirectoryGoneError`."""
 
     def __init__(self, check: Callable[[], None]) -> None:
         self._check = check
         self._due_s = -math.inf
 
     def on_tick(self, now: Instant) -> None:
-        """Look, if it is time."""
+        """Run the check if it is due."""
         if now.monotonic_s >= self._due_s:
             self._check()
             self._due_s = now.monotonic_s + INTERVAL_S
 
     def next_s(self) -> float:
-        """When to look next, on the monotonic clock."""
+        """Return the monotonic time of the next check."""
         return self._due_s

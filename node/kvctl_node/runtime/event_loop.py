@@ -1,16 +1,16 @@
-"""The loop of a node: one turn after the other, each all or nothing.
+"""The node's event loop, which runs a sequence of atomic turns.
 
-    poll ─▶ drain ─▶ handle ─▶ timers ─▶ COMMIT ─▶ events ─▶ send ─▶ (housekeeping)
+    poll ─▶ drain ─▶ handle ─▶ timers ─▶ COMMIT ─▶ events ─▶ send ─▶ (maintenance)
               links, peers, clients      │
-                                         └─ fails: forget the outbox, end the process
+                                         └─ on failure: discard the outbox and exit
 
-Why turns: a commit costs much more than a message, and so does a frame. Under load, many messages
-are waiting when a turn begins. They share one commit, and one frame for each destination. When the
-node is idle, a turn has one message, which waits for nothing.
+Turns exist for batching, because a commit or a frame costs much more than a message. Under load,
+many messages are waiting when a turn begins, and they share one commit and one frame per
+destination. On an idle node, a turn handles a single message without delay.
 
-Invariant: nothing is sent before everything that the turn stored is durable. After a failed commit
-the storage is in the state before the turn, but the core is not. So the process ends and sends
-nothing. No peer or client relies on that turn, because none has heard of it.
+Invariant: nothing is sent until everything that the turn stored is durable. A failed commit rolls
+back the storage but not the core, so the process exits without sending anything. No peer or client
+depends on that turn, because none has received its messages.
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ from kvctl_node.runtime.stop_signal import StopSignal
 from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
 
 WAIT_MAX_S = 60.0
-"""A poll never waits longer, whatever the core says."""
+"""Maximum poll timeout, even if no timer is due sooner."""
 DRAIN_QUIET_MS = 20
-"""A stopping node is done when nothing came in for this time..."""
+"""A stopping node exits once it has received nothing for this long."""
 DRAIN_MAX_S = 0.5
-"""...or after this time, since peers may go on sending."""
+"""Maximum time that a stopping node drains messages, because peers may keep sending."""
 
 logger = logging.getLogger(__name__)
 
 
 class EventLoop:
-    """Drives one core with one storage engine and one transport, on the calling thread."""
+    """The loop that drives a node's core, storage engine and transport on the calling thread."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class EventLoop:
         clock: Clock,
     ) -> None:
         self.turns = 0
-        """Turns completed."""
+        """Number of completed turns."""
         self._core = core
         self._storage = storage
         self._transport = transport
@@ -62,9 +62,10 @@ class EventLoop:
         self._started = self._turn_began = clock.now()
 
     def run(self, stop: StopSignal) -> None:
-        """Serve until `stop` is requested, then end cleanly.
+        """Serve until `stop` is requested, then shut down cleanly.
 
-        Raises `StorageError` if the storage cannot go on; nothing of that turn was sent.
+        Raises `StorageError` if the storage engine fails, in which case nothing from that turn was
+        sent.
         """
         self._transport.watch(stop.descriptor)
         self.start()
@@ -80,15 +81,15 @@ class EventLoop:
             self._garbage.end()
 
     def start(self) -> None:
-        """Start the core. The first turn stores and sends what it wants at once."""
+        """Start the core, and run a first turn to commit and send its startup work."""
         self._core.start(self._clock.now())
         self.turn(0)
 
     def turn(self, timeout_ms: int) -> bool:
-        """Wait at most `timeout_ms`, then handle, persist, tell, send, and keep house. False if
-        nothing had come in.
+        """Run one turn, waiting up to `timeout_ms` for input. Return False if none arrived.
 
-        Whoever has an answer finds the events that led to it.
+        Events are written before responses are sent, so a client that has a response can always
+        find the events that led to it.
         """
         core, outbox = self._core, self._core.outbox
         arrivals = self._transport.receive(timeout_ms)
@@ -110,20 +111,20 @@ class EventLoop:
             self._transport.send(outbox)
         outbox.clear()
         if core.timers.has_looked:
-            # What is left of housekeeping is done in the next turn, however soon that comes.
+            # If maintenance has work left, the next turn starts immediately and continues it.
             core.timers.wanted = self._storage.maintain()
         self.turns += 1
         return any(arrivals)
 
     def finish(self) -> None:
-        """Take no new requests, answer those in flight, and mark the last commit as the last.
+        """Stop accepting requests, drain those in flight, and record a clean shutdown.
 
-        Whatever is in flight waits for peers; once nothing has come from them for a moment, it is
-        answered or will not be.
+        In-flight requests are waiting for peers. Once the peers have been quiet for
+        `DRAIN_QUIET_MS`, those requests have either completed or are not going to.
         """
         self._transport.stop_accepting()
-        give_up_s = self._clock.now().monotonic_s + DRAIN_MAX_S
-        while self.turn(DRAIN_QUIET_MS) and self._clock.now().monotonic_s < give_up_s:
+        deadline_s = self._clock.now().monotonic_s + DRAIN_MAX_S
+        while self.turn(DRAIN_QUIET_MS) and self._clock.now().monotonic_s < deadline_s:
             continue
         outbox, now = self._core.outbox, self._clock.now()
         if outbox.skipped_writes:
@@ -135,9 +136,9 @@ class EventLoop:
         logger.info("stopped after %d event loop iterations", self.turns)
 
     def wait_ms(self) -> int:
-        """How long the next poll may wait: until a timer.
+        """Return the timeout for the next poll, which is the time until the next timer.
 
-        After a turn that did not look at the timers, one that does comes soon.
+        If the last turn skipped the timers, the timeout ends at their next periodic check.
         """
         if self._core.timers.wanted:
             return 0
@@ -149,11 +150,11 @@ class EventLoop:
             wait_s = min(wait_s, self._core.outbox.skip_report_s - self._turn_began.monotonic_s)
         if wait_s <= 0.0:
             return 0
-        # Rounded up: a poll that returns just before the timer would be followed by many more.
+        # Round up, because a poll that returns just before the timer would cause busy polling.
         return math.ceil(wait_s * 1000) if wait_s < WAIT_MAX_S else int(WAIT_MAX_S * 1000)
 
     def fill_in(self, snapshot: NodeSnapshot) -> None:
-        """Say in a snapshot of the node what only its process knows."""
+        """Add uptime, CPU, memory, turn and transport statistics to a node snapshot."""
         uptime_s = self._clock.now().monotonic_s - self._started.monotonic_s
         snapshot.uptime_s = round(uptime_s, 3)
         snapshot.cpu_s = round(time.process_time(), 3)

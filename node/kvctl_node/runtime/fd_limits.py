@@ -1,8 +1,8 @@
-"""The limit of open files: how many a process needs, and raising the limit to that.
+"""Estimating the number of file descriptors that a process needs, and raising its limit.
 
-A process without free file descriptors fails at unpredictable places. So the number it needs is
-computed from the cluster's size before anything is opened. The soft limit, which is often low, is
-raised. If the hard limit is too low, the process does not start, and says which number it needs.
+A process that runs out of file descriptors fails unpredictably, so the requirement is computed from
+the cluster's size before anything is opened. The soft limit, which is often low, is raised. If the
+hard limit is too low, the process fails at startup and reports the number that it needs.
 """
 
 from __future__ import annotations
@@ -14,35 +14,35 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import OpenFilesError
 
 _WISHED = 1 << 16
-"""The soft limit is never raised beyond this, even if the hard one is higher."""
+"""The soft limit is raised to this value at most, unless the process needs more."""
 _CLIENTS = 64
-"""Connections of clients, for which a node keeps room at least."""
+"""Minimum number of client connections that a node reserves descriptors for."""
 _TIERS = 5
-"""Tiers of tables: with a fanout of 8 and memtables of 16 MiB the fifth begins at 64 GiB."""
+"""Number of SSTable tiers. With a fanout of 8 and 16 MiB memtables, the fifth starts at 64 GiB."""
 MERGE_PATIENCE = 3
-"""A run of tables may become this many times as long as it has to be before it is merged
-(`kvctl_node.storage.maintenance`)."""
+"""A run of SSTables can grow to this multiple of the fanout before it is compacted (see
+`kvctl_node.storage.maintenance`).
+"""
 
 
 class NodeFiles(NamedTuple):
-    """What a node has open at the same time, at most."""
+    """The maximum number of file descriptors that a node has open, by purpose."""
 
     own: int
-    """Standard streams, database, logs, locks, and the sockets it listens on."""
+    """Standard streams, the database, logs, locks and listening sockets."""
     peers: int
-    """Connections with the other nodes, each way, and what watches them."""
+    """Connections to and from the other nodes, and their socket monitors."""
     tables: int
-    """SSTables, those being merged included."""
+    """SSTables, including those being compacted."""
     clients: int
 
     @property
     def total(self) -> int:
-        """All together."""
         return sum(self)
 
 
 def node_files(config: ClusterConfig) -> NodeFiles:
-    """What a node of this cluster needs."""
+    """Return the file descriptors that each node of the cluster needs."""
     return NodeFiles(
         own=32,
         peers=6 * (len(config.nodes) - 1),
@@ -52,16 +52,16 @@ def node_files(config: ClusterConfig) -> NodeFiles:
 
 
 def client_files(nodes: int) -> int:
-    """The open files of a client of this many nodes, or of a command that asks each of them."""
+    """Return the file descriptors that a client or command needs to connect to `nodes` nodes."""
     return 32 + 6 * nodes
 
 
 def check_hard_limit(needed: int, whom: str) -> None:
-    """Raises `OpenFilesError` if a process started by this one could not have so many files open.
+    """Raise `OpenFilesError` if the hard limit, which child processes inherit, is below `needed`.
 
-    `whom` says who needs them: "each of the 5 nodes".
+    `subject` names the process in the error message, for example "each of the 5 nodes".
     """
-    import resource  # a quick command does without, and its import takes a third of a millisecond
+    import resource  # The import takes 0.3 ms, and short commands do not need it.
 
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if 0 <= hard < needed:  # RLIM_INFINITY is negative
@@ -72,8 +72,10 @@ def check_hard_limit(needed: int, whom: str) -> None:
 
 
 def allow_open_files(needed: int, whom: str) -> None:
-    """Raise this process's soft limit if it is below `needed`. Raises `OpenFilesError` if the hard
-    one is, too."""
+    """Increase this process's soft limit if it is below `needed`.
+
+    Raises `OpenFilesError` if the hard limit is also too low.
+    """
     if os.sysconf("SC_OPEN_MAX") >= needed:
         return
     check_hard_limit(needed, whom)
@@ -81,9 +83,9 @@ def allow_open_files(needed: int, whom: str) -> None:
 
 
 def allow_connections(wished: int, own: int) -> int:
-    """Raise the soft limit for `own` files and for connections; how many of these it allows.
+    """Increase the soft limit for `own` files plus connections. Return how many connections fit.
 
-    At least one: a process that cannot have its own files fails when it opens them.
+    The result is at least 1. A process that cannot open even its own files fails when it tries to.
     """
     import resource
 
@@ -94,15 +96,15 @@ def allow_connections(wished: int, own: int) -> int:
 
 
 def raise_soft_limit(needed: int) -> None:
-    """Raise the soft limit towards the hard one; to `needed`, which that allows, at least."""
+    """Increase the soft limit toward the hard limit, or at least to `needed`, which must fit."""
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wished = max(needed, _WISHED if hard < 0 else min(hard, _WISHED))
-    for limit in (wished, needed):
+    preferred = max(needed, _WISHED if hard < 0 else min(hard, _WISHED))
+    for limit in (preferred, needed):
         if 0 <= soft < limit:
             try:
                 resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
             except (ValueError, OSError):
-                continue  # macOS allows less than its hard limit says
+                continue  # macOS allows less than the hard limit that it reports.
             return

@@ -1,4 +1,4 @@
-"""The memory of this process, as the operating system counts it."""
+"""The memory use of this process, as reported by the operating system."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _STATM = Path("/proc/self/statm")
 
 
 def resident_bytes() -> int:
-    """Resident memory now; where only the peak is known (macOS), the peak."""
+    """Return the resident set size, or its peak where only that is available (macOS)."""
     try:
         pages = int(_STATM.read_text("ascii").split()[1])
     except (OSError, IndexError, ValueError):

@@ -1,11 +1,10 @@
-"""When the cyclic garbage collector runs: between turns, not in the middle of one.
+"""Scheduling of Python's cyclic garbage collector, so that it runs only between turns.
 
-Almost everything a node allocates is freed by reference counts; messages and records are not even
-tracked (`gc=False`). Left alone, the collector would still walk the ever larger heap at moments
-chosen by allocation counts, which shows as pauses of tens of milliseconds in the slowest answers.
-So it is switched off, and objects that exist after the start are excluded from collection. The loop
-calls the collector when there is nothing else to do. If that never happens, it sometimes collects
-the young objects.
+Reference counting frees almost everything that a node allocates, and messages and records are not
+even tracked (`gc=False`). By default, the collector would still traverse the growing heap whenever
+allocation counts trigger it, adding tens of milliseconds to tail latency. Automatic collection is
+therefore disabled, and objects that exist after startup are frozen. The event loop runs the
+collector when it is idle. A node that is never idle occasionally collects the youngest generation.
 """
 
 from __future__ import annotations
@@ -13,27 +12,27 @@ from __future__ import annotations
 import gc
 
 IDLE_OBJECTS_MIN = 5_000
-"""Collect when idle once this many tracked objects are new since the last time."""
+"""An idle node runs a full collection once it has this many new tracked objects."""
 BUSY_OBJECTS_MAX = 100_000
-"""Collect the young generation even when busy beyond this many."""
+"""A busy node collects the youngest generation once it has this many new tracked objects."""
 
 
 class GarbageSchedule:
-    """Takes over collection for this process."""
+    """Manual control of this process's garbage collection."""
 
     def begin(self) -> None:
-        """Everything alive now stays: start-up is over."""
+        """Freeze the objects created during startup, and disable automatic collection."""
         gc.collect()
         gc.freeze()
         gc.disable()
 
     def end(self) -> None:
-        """Give collection back to the interpreter."""
+        """Restore automatic collection."""
         gc.enable()
         gc.unfreeze()
 
     def after_turn(self, *, idle: bool) -> None:
-        """Collect if it is time to. Costs a fraction of a microsecond when it is not."""
+        """Run a collection if one is due. Otherwise, this takes less than a microsecond."""
         new_objects = gc.get_count()[0]
         if idle and new_objects > IDLE_OBJECTS_MIN:
             gc.collect()

@@ -1,8 +1,8 @@
-"""SIGTERM and SIGINT: a request to stop, delivered to the poll loop at once.
+"""Handling of SIGTERM and SIGINT, which wake the event loop and ask it to stop.
 
-A signal handler may run between any two bytecodes, so it does nothing but set a flag. The byte that
-the interpreter writes to the wakeup socket makes the poller return, wherever it was waiting (a
-signal alone would not: an interrupted poll is resumed, PEP 475).
+A signal handler can run between any two bytecodes, so it only sets a flag. The interpreter also
+writes a byte to the wakeup socket, which makes the poller return. The signal alone would not do
+that, because an interrupted poll is retried (PEP 475).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _STOPPING = (signal.SIGTERM, signal.SIGINT)
 
 
 class StopSignal:
-    """While entered, turns SIGTERM and SIGINT into `requested`. For the main thread only."""
+    """A context manager that sets `requested` on SIGTERM or SIGINT. Main thread only."""
 
     def __init__(self) -> None:
         self.requested = False
@@ -25,12 +25,12 @@ class StopSignal:
 
     @property
     def descriptor(self) -> int:
-        """Readable as soon as a signal arrived."""
+        """A file descriptor that becomes readable when a signal arrives."""
         return self._reader.fileno()
 
     def __enter__(self) -> StopSignal:
         self._previous_descriptor = signal.set_wakeup_fd(self._writer.fileno())
-        self._previous_handlers = [signal.signal(one, self._on_signal) for one in _STOPPING]
+        self._previous_handlers = [signal.signal(signum, self._on_signal) for signum in _STOPPING]
         return self
 
     def __exit__(
@@ -39,8 +39,8 @@ class StopSignal:
         _error: BaseException | None,
         _trace: TracebackType | None,
     ) -> None:
-        for one, handler in zip(_STOPPING, self._previous_handlers, strict=True):
-            signal.signal(one, handler)
+        for signum, handler in zip(_STOPPING, self._previous_handlers, strict=True):
+            signal.signal(signum, handler)
         signal.set_wakeup_fd(self._previous_descriptor)
         self._reader.close()
         self._writer.close()

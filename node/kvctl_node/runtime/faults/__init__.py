@@ -1,6 +1,7 @@
-"""Injected faults of a node's links. Those of its clock and its disk are in `runtime.machine`.
+"""Fault injection for a node's links, clock and disk.
 
-* `link_faults`: what happens to each message on a link: pure policy.
-* `link_delays`: frames that a delay keeps back.
-* `fault_control`: sets faults of links by command and by file, and lifts them in time.
+* `link_faults`: decides, without any I/O, what happens to each message on a link.
+* `link_delays`: queues the frames that a delay fault holds back.
+* `fault_control`: sets, removes, persists and expires link faults.
+* `host_faults`: injects clock offsets, slow commits, a full disk and crashes.
 """

@@ -1,17 +1,17 @@
-"""Setting and lifting the faults of one node: by command, by file, and by the clock.
+"""Setting and removing a node's link faults, by admin command, by file, or on expiry.
 
-    kvctl ──fault_set, fault_lift──▶ FaultControl ──▶ LinkFaults (what they do)
+    kvctl ──fault_set, fault_lift──▶ FaultControl ──▶ LinkFaults (applies them to messages)
                                         │    ▲
-                            writes      ▼    │ looks, once a second
-                                      faults.json ◀── kvctl, while the node does not answer
-    wall clock ──expires_ms──▶ lifted
+                            writes      ▼    │ polls once a second
+                                      faults.json ◀── kvctl, if the node does not respond
+    wall clock ──expires_ms──▶ removed
 
-`faults.json` in the node's directory always has the faults in force. The node writes it before it
-answers a command, reads it at the start, and checks it once a second and before each command. So
-faults survive `kill -9`, faults of a stopped or paused node can be changed as well, and deleting
-the file lifts all faults.
+`faults.json` in the node's directory always lists the active faults. The node writes it before
+replying to a command, reads it at startup, and checks it for changes once a second and before each
+command. As a result, faults survive `kill -9`, the faults of a stopped or paused node can be
+changed, and deleting the file removes all faults.
 
-A damaged file is renamed with a warning, and the node serves without faults.
+A corrupt file is renamed with a warning, and the node continues without faults.
 """
 
 from __future__ import annotations
@@ -44,16 +44,16 @@ LOOK_INTERVAL_S = 1.0
 logger = logging.getLogger(__name__)
 
 Stamp = tuple[int, int, int] | None
-"""What tells one version of the file from another; None: there is none."""
+"""(mtime, inode, size), which changes whenever the file does. None if the file does not exist."""
 
 
 class FaultControl:
-    """The faults in force at one node, kept in its directory."""
+    """Manager of a node's active link faults, which it persists in the node's directory."""
 
     def __init__(
         self, faults: LinkFaults, node: str, home: Path, *, record: Callable[..., None]
     ) -> None:
-        """`record(kind, **fields)` takes events. Nothing is in force before `load`."""
+        """No fault is active until `load` is called. `record(kind, **fields)` emits an event."""
         self._faults = faults
         self._node = node
         self._path = home / FAULTS_FILE
@@ -65,16 +65,16 @@ class FaultControl:
     # ------------------------------------------------------------ commands
 
     def register(self, admin: AdminCommands) -> None:
-        """Offer `fault_set`, `fault_lift` and `faults`."""
+        """Register the `fault_set`, `fault_lift` and `faults` admin commands."""
         admin.register(FAULT_SET, self.on_set_command)
         admin.register(FAULT_LIFT, self.on_lift_command)
         admin.register(FAULTS, self.on_list_command)
 
     def on_set_command(self, wanted: LinkFault, now: Instant) -> FaultsAnswer:
-        """Set a fault: in force and on disk when answered. One of its id is replaced, and its hits
-        go on.
+        """Persist and activate a fault before replying.
 
-        Raises `InvalidRequestError`, or `StorageError` if it cannot be kept.
+        A fault with the same ID is replaced, and its hit count carries over. Raises
+        `InvalidRequestError`, or `StorageError` if the fault cannot be saved.
         """
         self._reload_if_changed()
         wanted.validate()
@@ -83,7 +83,7 @@ class FaultControl:
             raise InvalidRequestError(
                 f"fault {fault.id} does not affect any link to or from {self._node}"
             )
-        others = [one for one in self._faults.reports() if one.id != fault.id]
+        others = [existing for existing in self._faults.reports() if existing.id != fault.id]
         if len(others) >= FAULTS_MAX:
             raise InvalidRequestError(
                 f"{self._node} already has the maximum of {FAULTS_MAX} faults",
@@ -95,51 +95,57 @@ class FaultControl:
         return FaultsAnswer((faults[-1],))
 
     def on_lift_command(self, arguments: LiftRequest, now: Instant) -> LiftedAnswer:
-        """Lift one fault or all: lifted when answered, with the last hits.
+        """Remove one fault, or all if no ID is given, and return them with their final hit counts.
 
-        Raises `StorageError` if they would be back after a restart.
+        Raises `StorageError` if the change cannot be saved, because the faults would return after a
+        restart.
         """
         self._reload_if_changed()
-        left = [one for one in self._faults.reports() if arguments.id not in ("", one.id)]
-        lifted = self._put_in_force(left, "command")
+        remaining = [
+            fault for fault in self._faults.reports() if arguments.id not in ("", fault.id)
+        ]
+        removed = self._put_in_force(remaining, "command")
         self._save(
-            left, hint="heal the faults again; they are inactive but would return after a restart"
+            remaining,
+            hint="heal the faults again; they are inactive but would return after a restart",
         )
-        return LiftedAnswer(lifted)
+        return LiftedAnswer(removed)
 
     def on_list_command(self, arguments: NoArguments, now: Instant) -> FaultsAnswer:
-        """Every fault in force and its hits at this node."""
+        """Return every active fault with its hit count on this node."""
         self._reload_if_changed()
         return FaultsAnswer(tuple(self._faults.reports()))
 
-    # ------------------------------------------------------------ time
+    # ------------------------------------------------------------ timers
 
     def on_tick(self, now: Instant) -> None:
-        """Follow the file, and lift what has expired."""
+        """Reload the file if it has changed, and remove expired faults."""
         if now.monotonic_s >= self._look_s:
             self._look_s = now.monotonic_s + LOOK_INTERVAL_S
             self._reload_if_changed()
         if self._next_expiry_ms() <= now.wall_ms:
-            left = [one for one in self._faults.reports() if _expiry_ms(one) > now.wall_ms]
-            self._put_in_force(left, "expired")
+            remaining = [
+                fault for fault in self._faults.reports() if _expiry_ms(fault) > now.wall_ms
+            ]
+            self._put_in_force(remaining, "expired")
             self._save_if_possible()
         self._expiry_s = now.monotonic_s + (self._next_expiry_ms() - now.wall_ms) / 1000
 
     def next_s(self) -> float:
-        """When a fault expires, on the monotonic clock, as of the last tick."""
+        """Return the monotonic time at which the next fault expires, as of the last tick."""
         return self._expiry_s
 
     def _next_expiry_ms(self) -> float:
         return min(map(_expiry_ms, self._faults.reports()), default=math.inf)
 
-    # ------------------------------------------------------------ the file
+    # ------------------------------------------------------------ persistence
 
     def load(self) -> None:
-        """Put in force what the file says, and nothing else."""
+        """Replace the active faults with those in the file."""
         self._stamp = _stamp_of(self._path)
-        wanted = [fault.at(self._node) for fault in self._read()]
-        in_force = [fault for fault in wanted if fault.links][:FAULTS_MAX]
-        self._put_in_force(self._counted(in_force), "file")
+        saved = [fault.at(self._node) for fault in self._read()]
+        applicable = [fault for fault in saved if fault.links][:FAULTS_MAX]
+        self._put_in_force(self._counted(applicable), "file")
 
     def _reload_if_changed(self) -> None:
         """Apply changes made to the file during a pause, so that a save cannot overwrite them."""
@@ -164,12 +170,12 @@ class FaultControl:
             return ()
 
     def _save(self, faults: Sequence[LinkFault], hint: str = "") -> None:
-        """Replace the file atomically; no faults, no file. Raises `StorageError`."""
-        draft = self._path.with_name(f".{self._path.name}.node")
+        """Replace the file atomically, or delete it if `faults` is empty. Raises `StorageError`."""
+        temporary = self._path.with_name(f".{self._path.name}.node")
         try:
             if faults:
-                draft.write_bytes(encode_faults(faults))
-                draft.replace(self._path)
+                temporary.write_bytes(encode_faults(faults))
+                temporary.replace(self._path)
             else:
                 self._path.unlink(missing_ok=True)
         except OSError as error:
@@ -181,35 +187,35 @@ class FaultControl:
         try:
             self._save(self._faults.reports())
         except StorageError as error:
-            # What the file still says has expired, or differs in hits only: it does no harm.
+            # This is harmless: the old file differs only in expired faults and hit counts.
             logger.warning("%s", error.message)
 
     def close(self) -> None:
-        """Keep the hits counted since the last change."""
+        """Save the hit counts, unless the file has been changed externally."""
         if self._faults.active and _stamp_of(self._path) == self._stamp:
             self._save_if_possible()
 
-    # ------------------------------------------------------------ in force
+    # ------------------------------------------------------------ activation
 
     def _counted(self, wanted: Iterable[LinkFault]) -> list[LinkFault]:
-        """These faults with what those in force have hit so far."""
+        """Return the faults, with hit counts carried over from active faults with the same IDs."""
         hits = {fault.id: fault.hits for fault in self._faults.reports()}
         return [
             msgspec.structs.replace(fault, hits=hits.get(fault.id, fault.hits)) for fault in wanted
         ]
 
     def _put_in_force(self, wanted: Sequence[LinkFault], by: str) -> tuple[LinkFault, ...]:
-        """These faults and no others; tells what that changes, and returns those that it lifts."""
-        known = {fault.id: fault for fault in self._faults.reports()}
+        """Replace the active faults, emit an event per change, and return the removed faults."""
+        previous = {fault.id: fault for fault in self._faults.reports()}
         ids = {fault.id for fault in wanted}
-        lifted = tuple(fault for fault in known.values() if fault.id not in ids)
+        removed = tuple(fault for fault in previous.values() if fault.id not in ids)
         self._faults.put_in_force(wanted)
-        for fault in lifted:
+        for fault in removed:
             self._record(
                 "fault_lifted", fault=fault.id, fault_kind=fault.kind, hits=fault.hits, by=by
             )
         for fault in wanted:
-            if fault != known.get(fault.id):
+            if fault != previous.get(fault.id):
                 self._record(
                     "fault_set",
                     fault=fault.id,
@@ -217,7 +223,7 @@ class FaultControl:
                     links=[f"{sender}>{receiver}" for sender, receiver in fault.links],
                     expires_ms=fault.expires_ms,
                 )
-        return lifted
+        return removed
 
 
 def _expiry_ms(fault: LinkFault) -> float:
@@ -226,7 +232,7 @@ def _expiry_ms(fault: LinkFault) -> float:
 
 def _stamp_of(path: Path) -> Stamp:
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError:
         return None
-    return found.st_mtime_ns, found.st_ino, found.st_size
+    return status.st_mtime_ns, status.st_ino, status.st_size

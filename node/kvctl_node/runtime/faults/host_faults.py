@@ -1,8 +1,8 @@
-"""The clock and the disk of this node, as they are or as a fault makes them.
+"""The node's clock and disk, with optional injected faults.
 
-The storage engine asks for the free space, and the loop reads the clock: both go through here, to
-the real thing. The engine tells of its steps while there is a fault. Files are written as ever: a
-fault changes when, not what.
+The event loop reads the clock and the storage engine checks free space through this module, which
+passes both on to the operating system unless a fault is active. While one is, the engine also
+reports each of its steps. A fault changes when files are written, but never their content.
 """
 
 from __future__ import annotations
@@ -23,59 +23,58 @@ if TYPE_CHECKING:
 
 
 class SystemClock:
-    """Reads the monotonic clock and the wall clock together.
+    """The operating system's monotonic and wall clocks, read together.
 
-    On Linux and macOS the monotonic clock stands still while the machine sleeps. So a node that
-    slept finds its timers where it left them. It learns from the age of what arrives that it was
-    away.
+    On Linux and macOS, the monotonic clock stops while the host sleeps, so a node's timers resume
+    where they left off. The node detects the gap from the age of the messages that it receives.
     """
 
     def __init__(self) -> None:
         self.ahead_ms = 0
-        """How wrong the wall clock is made to be (`MachineFaults`)."""
+        """Injected offset of the wall clock (see `HostFaults`)."""
 
     def now(self) -> Instant:
-        """One reading: seconds that never jump, and milliseconds since the Unix epoch."""
+        """Return the current monotonic time (seconds) and wall-clock time (Unix milliseconds)."""
         return Instant(time.monotonic(), time.time_ns() // 1_000_000 + self.ahead_ms)
 
 
 class MachineFaults:
-    """What is wrong with the machine; nothing at first."""
+    """Injector of clock, disk and crash faults. Initially, no fault is active."""
 
     def __init__(
         self, clock: SystemClock, disk_free_bytes: Callable[[], int], steps: Sequence[str]
     ) -> None:
-        """`steps`: what the storage engine calls its steps; the first one begins a commit."""
+        """`steps` lists the storage engine's crash points, of which the first starts a commit."""
         self._clock = clock
         self._disk_free_bytes = disk_free_bytes
         self._steps = steps
         self._fault: MachineFault | None = None
         self._hits = 0
         self.storage: SqliteStorageEngine | None = None
-        """The engine that tells of its steps, once it is open."""
+        """The storage engine whose steps are hooked. Set once the engine is open."""
 
     def register(self, admin: AdminCommands) -> None:
-        """Offer `machine_fault`."""
+        """Register the `machine_fault` admin command."""
         admin.register(MACHINE_FAULT, self.on_command)
 
     def on_command(self, wanted: MachineFault, now: Instant) -> MachineFaultAnswer:
-        """In force when answered. Raises `InvalidRequestError`."""
+        """Apply a fault and return the previous fault's hit count. Raises `InvalidRequestError`."""
         wanted.validate()
         if wanted.dies_at and wanted.dies_at not in self._steps:
             raise InvalidRequestError(
                 f"unknown crash point {wanted.dies_at!r}",
                 hint=f"use one of: {', '.join(self._steps)}",
             )
-        answer = MachineFaultAnswer(self._hits)
+        response = MachineFaultAnswer(self._hits)
         self._hits = 0
         self._fault = None if wanted == MachineFault() else wanted
         if self.storage is not None:
             self.storage.on_step = None if self._fault is None else self.on_step
         self._clock.ahead_ms = wanted.clock_offset_ms
-        return answer
+        return response
 
     def on_step(self, point: str) -> None:
-        """The storage engine has come this far. HOT PATH."""
+        """Kill the process or delay the commit if the active fault targets this step. HOT PATH."""
         fault = self._fault
         if fault is None:
             return
@@ -86,7 +85,7 @@ class MachineFaults:
             time.sleep(fault.commit_delay_ms / 1000)
 
     def free_bytes(self) -> int:
-        """The free space of the disk. Raises `OSError`."""
+        """Return the free disk space, or 0 during a disk-full fault. Raises `OSError`."""
         if self._fault is not None and self._fault.disk_full:
             self._hits += 1
             return 0

@@ -1,9 +1,9 @@
-"""Frames that an injected delay keeps back: a queue by the time they are due, of bounded size.
+"""A bounded queue of the frames that an injected delay holds back, ordered by due time.
 
-Frames wait encoded, so that what they occupy is known to the byte; a delay of d seconds at b bytes
-a second holds d·b bytes. What does not fit is dropped and counted by whoever asks, as a router with
-a full buffer does. Frames due at the same time leave in the order in which they came: without
-jitter a slow link keeps the order of its messages.
+Frames are queued in encoded form, so their size is known exactly. A delay of d seconds at b bytes
+per second holds d·b bytes. A frame that does not fit is dropped, as in a router with a full buffer,
+and the caller counts it. Frames with the same due time leave in arrival order, so a slow link
+without jitter does not reorder messages.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ import msgspec
 
 HELD_BYTES_MAX = 64 * 1024 * 1024
 FRAME_OVERHEAD_BYTES = 256
-"""What an entry costs besides its bytes, so that tiny frames are bounded, too."""
+"""Size charged per frame in addition to its data, which bounds the number of tiny frames."""
 
 
 class HeldFrame(msgspec.Struct, frozen=True):
-    """A frame on its way over a slow link."""
+    """An encoded frame that is waiting to be sent over a delayed link."""
 
     peer: str
     data: bytes
@@ -28,11 +28,11 @@ class HeldFrame(msgspec.Struct, frozen=True):
 
 
 class LinkDelays:
-    """The frames this node holds back. Times in seconds of the monotonic clock."""
+    """The queue of frames that this node is delaying. Times are monotonic seconds."""
 
     def __init__(self, bytes_max: int = HELD_BYTES_MAX) -> None:
         self.bytes = 0
-        """Held now, overhead included."""
+        """Current size of the queue, including overhead."""
         self._bytes_max = bytes_max
         self._queue: list[tuple[float, int, HeldFrame]] = []
         self._sequence = 0
@@ -41,7 +41,7 @@ class LinkDelays:
         return len(self._queue)
 
     def hold(self, frame: HeldFrame, due_s: float) -> bool:
-        """Keep a frame until it is due; False if there is no room, and it is lost."""
+        """Queue a frame until `due_s`. Return False if it was dropped because the queue is full."""
         cost_bytes = len(frame.data) + FRAME_OVERHEAD_BYTES
         if self.bytes + cost_bytes > self._bytes_max:
             return False
@@ -51,11 +51,11 @@ class LinkDelays:
         return True
 
     def next_s(self) -> float:
-        """When the next frame is due; infinity if none is held."""
+        """Return the time at which the next frame is due, or infinity if the queue is empty."""
         return self._queue[0][0] if self._queue else math.inf
 
     def take_due(self, now_s: float) -> Iterator[HeldFrame]:
-        """Give up the frames that are due, in the order they are due."""
+        """Remove and yield the frames that are due, earliest first."""
         while self._queue and self._queue[0][0] <= now_s:
             _, _, frame = heapq.heappop(self._queue)
             self.bytes -= len(frame.data) + FRAME_OVERHEAD_BYTES

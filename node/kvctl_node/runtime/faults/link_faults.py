@@ -1,17 +1,17 @@
-"""What injected faults do to each message of a peer: the policy, without sockets, files or time.
+"""The effect of injected link faults on each peer message, free of sockets, files and clocks.
 
-The transport asks, message by message; chance comes from the `random.Random` it was made with, so a
-seed replays every decision. `kvctl_node.protocol.link_fault` says what faults there are and how
-several on one link combine.
+The transport consults `LinkFaults` for each message. All randomness comes from the `random.Random`
+passed to the constructor, so a seed replays every decision. `kvctl_node.protocol.link_fault`
+defines the faults and how several faults on one link combine.
 
-A cut link is silence, not a closed connection: the sockets stay open and nothing is heard. So the
-core finds out as it would with a real network, by waiting in vain.
+A cut link drops messages silently while the sockets stay open. The core therefore detects the cut
+by timing out, as it would on a real network.
 
 Invariants:
 
-* `active` is False exactly when no fault is set: all that traffic without faults pays is to look;
-* a fault counts each message at most once at each end, and one that a cut stopped at the sender
-  never reaches the receiver, so the sum over all nodes is the number of messages touched.
+* `active` is False exactly when no fault is set, so fault-free traffic pays only for checking it.
+* A fault counts each message at most once at each end, and a message dropped at the sender never
+  reaches the receiver. The sum over all nodes is therefore the number of messages affected.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Message = TypeVar("Message")
 
 
 class ActiveFault:
-    """A fault in force and how often it hit something."""
+    """An active fault and the number of messages that it has affected."""
 
     def __init__(self, fault: LinkFault) -> None:
         self.fault = fault
@@ -36,37 +36,37 @@ class ActiveFault:
         self._types = MESSAGE_KINDS.get(fault.messages, (object,))
 
     def concerns(self, message: object) -> bool:
-        """Whether it may touch a message that is to be sent now."""
+        """Return whether the fault matches the message's type and is below its hit limit."""
         first = self.fault.first
         return isinstance(message, self._types) and (not first or self.hits < first)
 
 
 class Departures(Generic[Message]):
-    """What becomes of the messages of one turn to one peer."""
+    """One turn's messages to one peer, split into immediate, delayed and lost."""
 
     def __init__(self) -> None:
         self.at_once: list[Message] = []
         self.delayed: dict[int, list[Message]] = {}
-        """Milliseconds to wait → messages, in their order."""
+        """Messages by delay in milliseconds, each list in its original order."""
         self.lost = 0
 
 
 class LinkFaults:
-    """The faults in force at one node, by link."""
+    """A node's active link faults, indexed by link."""
 
     def __init__(self, node: str, rng: random.Random) -> None:
         self.active = False
-        """Whether there is any fault at all: the one question the hot path asks."""
+        """Whether any fault is set. The hot path checks only this flag."""
         self._node = node
         self._rng = rng
         self._in_force: list[ActiveFault] = []
         self._outgoing: dict[str, list[ActiveFault]] = {}
-        """Peer → faults on the link from here to it, in the order they were set."""
+        """Faults on the link to each peer, in the order in which they were set."""
         self._cut_incoming: dict[str, list[ActiveFault]] = {}
-        """Peer → faults that cut the link from it to here."""
+        """Faults that cut the link from each peer to this node."""
 
     def put_in_force(self, faults: Iterable[LinkFault]) -> None:
-        """These faults and no others; what they have hit goes on being counted."""
+        """Replace the active faults. Each fault's count continues from its `hits` field."""
         self._in_force = [ActiveFault(fault) for fault in faults]
         self._outgoing, self._cut_incoming = {}, {}
         for active in self._in_force:
@@ -78,64 +78,69 @@ class LinkFaults:
         self.active = bool(self._in_force)
 
     def reports(self) -> list[LinkFault]:
-        """Every fault in force, with its hits, in the order they were set."""
+        """Return the active faults with their hit counts, in the order in which they were set."""
         return [
             msgspec.structs.replace(active.fault, hits=active.hits) for active in self._in_force
         ]
 
     def cut_peers(self) -> list[str]:
-        """Peers with whom nothing can be exchanged in at least one direction, sorted."""
+        """Return the sorted names of peers whose link is cut in at least one direction."""
         cut = {
-            peer for peer, faults in self._outgoing.items() if any(it.fault.cuts for it in faults)
+            peer
+            for peer, faults in self._outgoing.items()
+            if any(active.fault.cuts for active in faults)
         }
         return sorted(cut.union(self._cut_incoming))
 
     def outgoing(self, peer: str, messages: Sequence[Message]) -> Departures[Message] | None:
-        """What becomes of messages to a peer; None: nothing special, send them."""
+        """Apply faults to messages for a peer. Return None if the link has no faults."""
         faults = self._outgoing.get(peer)
         if faults is None:
             return None
-        departures: Departures[Message] = Departures()
+        plan: Departures[Message] = Departures()
         if _stopped(faults, len(messages)):
-            departures.lost = len(messages)
-            return departures
+            plan.lost = len(messages)
+            return plan
         for message in messages:
-            waits_ms = self._fate([one for one in faults if one.concerns(message)])
-            if not waits_ms:
-                departures.lost += 1
-            for wait_ms in waits_ms:
-                if wait_ms:
-                    departures.delayed.setdefault(wait_ms, []).append(message)
+            delays_ms = self._fate([active for active in faults if active.concerns(message)])
+            if not delays_ms:
+                plan.lost += 1
+            for delay_ms in delays_ms:
+                if delay_ms:
+                    plan.delayed.setdefault(delay_ms, []).append(message)
                 else:
-                    departures.at_once.append(message)
-        return departures
+                    plan.at_once.append(message)
+        return plan
 
     def stops(self, peer: str, messages: int) -> bool:
-        """Whether a cut stops messages to a peer now, when their delay is over; counts them."""
+        """Return whether the link to `peer` is cut, and if so count `messages` as hits.
+
+        The transport checks this when a delayed frame becomes due.
+        """
         return _stopped(self._outgoing.get(peer, ()), messages)
 
     def refuses(self, peer: str, messages: int) -> bool:
-        """Whether the link from a peer to here is cut; counts the messages that arrived."""
+        """Return whether the link from `peer` is cut, and if so count `messages` as hits."""
         return _stopped(self._cut_incoming.get(peer, ()), messages)
 
     def _fate(self, faults: Iterable[ActiveFault]) -> list[int]:
-        """How long each copy of a message waits, in ms; no copy: it is lost."""
+        """Return the delay in ms of each copy of a message, or an empty list if it is lost."""
         rng = self._rng
         for active in faults:
             if active.fault.loss and rng.random() < active.fault.loss:
                 active.hits += 1
                 return []
-        waits_ms = [0]
+        delays_ms = [0]
         for active in faults:
             fault = active.fault
-            touched = bool(fault.delay_ms)
+            affected = bool(fault.delay_ms)
             if fault.duplicate and rng.random() < fault.duplicate:
-                waits_ms.append(waits_ms[0])
-                touched = True
+                delays_ms.append(delays_ms[0])
+                affected = True
             if fault.delay_ms:
-                waits_ms = [wait_ms + self._delay_ms(fault) for wait_ms in waits_ms]
-            active.hits += touched
-        return waits_ms
+                delays_ms = [delay_ms + self._delay_ms(fault) for delay_ms in delays_ms]
+            active.hits += affected
+        return delays_ms
 
     def _delay_ms(self, fault: LinkFault) -> int:
         if not fault.jitter_ms:
@@ -144,10 +149,10 @@ class LinkFaults:
 
 
 def _stopped(faults: Iterable[ActiveFault], messages: int) -> bool:
-    """Whether one of the faults is a cut; each that is counts the messages."""
-    stopped = False
+    """Return whether any fault is a cut, and add `messages` to the hit count of each cut."""
+    is_cut = False
     for active in faults:
         if active.fault.drop:
             active.hits += messages
-            stopped = True
-    return stopped
+            is_cut = True
+    return is_cut

@@ -1,7 +1,7 @@
-"""What a node writes for people and programs.
+"""The node's log files.
 
-* `event_log`: structured events, in a file and on a socket.
-* `node_log`: `node.log`, for people.
-* `span_file`: spans of a sample of all requests, for OpenTelemetry.
-* `rotating_file`: a file of lines that is replaced when it is full.
+* `event_log`: structured events, written to a file and published on a socket.
+* `node_log`: the human-readable `node.log`.
+* `span_file`: OpenTelemetry spans of sampled requests.
+* `rotating_file`: the size-limited, line-oriented file that all three use.
 """

@@ -1,15 +1,15 @@
-"""Structured events: one JSON line each (`kvctl_node.protocol.events`), in a file and on a socket.
+"""The event log: one JSON line per event (`kvctl_node.protocol.events`), in a file and a socket.
 
-`seq` counts from 1 in each generation of the node, so (generation, seq) orders a node's events
-whatever its clock did, and a gap shows what a slow subscriber missed. `clock` tells across nodes
-which event could have led to which (`kvctl_node.protocol.event_clock`).
+`seq` starts at 1 in each generation of the node. (generation, seq) therefore orders a node's events
+regardless of its clock, and a gap shows what a slow subscriber missed. `clock` captures the causal
+order of events across nodes (`kvctl_node.protocol.event_clock`).
 
-The core decides what is worth telling and when (`Outbox.record`). The events of a turn are written
-after its commit, so nothing is told that did not happen, and before anything of it is sent, so
-whoever has an answer finds what led to it.
+The core decides which events to emit (`Outbox.record`). A turn's events are written after its
+commit, so they never describe something that did not happen. They are written before its messages
+are sent, so a client that has a response can find the events that led to it.
 
-The file is for looking back, the PUB socket (topic = kind) for watching live. Neither may hurt the
-store: a full disk or a slow subscriber costs events, and nothing else.
+The file provides history, and the PUB socket (topic = event kind) provides a live feed. Neither can
+affect the store: a full disk or a slow subscriber only loses events.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from kvctl_node.runtime.logs.rotating_file import RotatingFile
 
 
 class EventLog:
-    """Writes and publishes the events of one node. `publish(topic, line)` must not block."""
+    """Writer and publisher of a node's events. `publish(topic, line)` must not block."""
 
     def __init__(
         self,

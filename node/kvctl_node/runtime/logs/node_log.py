@@ -1,8 +1,8 @@
-"""The log of a node, for people: `node.log` in its directory, through the standard library.
+"""The human-readable `node.log` in the node's directory, written with the `logging` module.
 
-Only the process around the core logs; what happens inside the store is told by events. A peer that
-sends rubbish must not push everything else out with complaints. So only a few messages of one
-template are written per interval, and the last of them says so.
+Only the runtime logs; the protocol core emits events instead. Messages are rate-limited per format
+string, so that a peer that sends garbage cannot flood the log. The last message allowed in an
+interval notes that similar ones are being suppressed.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ LOGGER_NAME = "kvctl_node"
 
 
 class RepeatFilter(logging.Filter):
-    """Lets the first `REPEATS_MAX` records of one template pass in each interval."""
+    """A log filter that passes at most `REPEATS_MAX` records per format string and interval."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -31,7 +31,7 @@ class RepeatFilter(logging.Filter):
         self._seen: Counter[object] = Counter()
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Whether this record is written."""
+        """Return whether to log this record."""
         template, interval = record.msg, record.created // REPEAT_INTERVAL_S
         if interval != self._interval:
             self._interval, self._seen = interval, Counter()
@@ -42,27 +42,26 @@ class RepeatFilter(logging.Filter):
 
 
 class RotatingFileHandler(logging.Handler):
-    """Writes log records to a `RotatingFile`, as the events are written."""
+    """A log handler that writes to a `RotatingFile`."""
 
     def __init__(self, file: RotatingFile) -> None:
         super().__init__()
         self._file = file
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Append one record; a full disk loses it."""
+        """Append one record, or drop it if the write fails, for example on a full disk."""
         try:
             self._file.append(self.format(record).encode("utf-8", "replace") + b"\n")
         except OSError:
             return
 
     def close(self) -> None:
-        """Release the file."""
         self._file.close()
         super().close()
 
 
 def open_node_log(directory: Path) -> logging.Handler:
-    """Send everything under the logger `node` to the node's log file, stamped in UTC."""
+    """Direct the `kvctl_node` logger to the node's log file, with timestamps in UTC."""
     handler = RotatingFileHandler(
         RotatingFile(directory / LOG_FILE, bytes_max=LOG_FILE_BYTES_MAX, files_kept=LOG_FILES_KEPT)
     )
@@ -81,6 +80,6 @@ def open_node_log(directory: Path) -> logging.Handler:
 
 
 def close_node_log(handler: logging.Handler) -> None:
-    """Undo `open_node_log`."""
+    """Detach and close the handler returned by `open_node_log`."""
     logging.getLogger(LOGGER_NAME).removeHandler(handler)
     handler.close()

@@ -1,16 +1,16 @@
-"""An append-only file of lines that is replaced when it is full, keeping a few old ones.
+"""An append-only, line-oriented file that is rotated when it reaches a size limit.
 
-    events.jsonl        being written
-    events.jsonl.1      the one before
-    events.jsonl.2      the oldest kept
+    events.jsonl        the current file
+    events.jsonl.1      the previous file
+    events.jsonl.2      the oldest file kept
 
-Every `append` reaches the operating system before it returns, so a `kill -9` loses no line and a
-reader never waits for a buffer. It holds whole lines only: if the disk filled up in the middle of
-one, the next append first ends that line, so damage stays within it.
+Every `append` reaches the operating system before it returns, so `kill -9` loses no lines and a
+reader never waits for a buffer. If the disk fills up in the middle of a line, the next append first
+terminates that line, so only one line is corrupt.
 
-The standard library's `RotatingFileHandler` does neither of the last two for bytes that are no log
-records, and importing its module makes the start of a node 0.02 s longer (measured), because it
-brings sockets, queues and pickles along.
+The standard library's `RotatingFileHandler` gives neither guarantee for data other than log
+records. Importing it also adds 0.02 s to a node's startup (measured), because it loads the socket,
+queue and pickle modules.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ logger = logging.getLogger(__name__)
 
 
 class RotatingFile:
-    """Appends bytes to `path`. Not safe for concurrent use; raises `OSError` as files do."""
+    """A rotating file at `path`. It is not thread-safe, and its methods raise `OSError`."""
 
     def __init__(
         self, path: Path, *, bytes_max: int = FILE_BYTES_MAX, files_kept: int = FILES_KEPT
@@ -40,7 +40,7 @@ class RotatingFile:
         self._open()
 
     def append(self, lines: bytes) -> None:
-        """Write whole lines, beginning a new file first if they do not fit into this one."""
+        """Append complete lines, rotating first if they would exceed the size limit."""
         if self._size and self._size + len(lines) > self._bytes_max:
             self._rotate()
         if self._torn:
@@ -50,14 +50,14 @@ class RotatingFile:
         self._torn = False
 
     def append_if_possible(self, lines: bytes) -> None:
-        """As `append`, but a full disk costs the lines and nothing else."""
+        """Append lines like `append`, but on an I/O error log a warning and drop them."""
         try:
             self.append(lines)
         except OSError as error:
             logger.warning("cannot write %s: %s", self._path.name, error.strerror)
 
     def close(self) -> None:
-        """Release the file; idempotent."""
+        """Close the file. Idempotent."""
         if self._descriptor >= 0:
             os.close(self._descriptor)
             self._descriptor = -1
@@ -81,16 +81,19 @@ class RotatingFile:
             view = view[written:]
 
     def _rotate(self) -> None:
-        """The file may be gone: somebody removed it, or the last try could not make a new one."""
+        """Rename the existing files and open a new one.
+
+        The current file may be missing if it was deleted or the previous rotation failed.
+        """
         if self._path.exists():
             for number in range(self._files_kept - 1, 0, -1):
                 older = self._numbered(number)
                 if older.exists():
                     older.replace(self._numbered(number + 1))
             self._path.replace(self._numbered(1))
-        full = self._descriptor
+        old_descriptor = self._descriptor
         self._open()
-        os.close(full)
+        os.close(old_descriptor)
 
     def _numbered(self, number: int) -> Path:
         return self._path.with_name(f"{self._path.name}.{number}")

@@ -1,7 +1,7 @@
-"""`traces.jsonl`: the spans of a sample of all requests, for OpenTelemetry.
+"""`traces.jsonl`, which holds the OpenTelemetry spans of sampled requests.
 
-Each node writes its own. The ids of traces and spans fit together, so the files of all nodes hold
-the whole traces (`kvctl_node.protocol.trace_messages`).
+Each node writes its own file. Trace and span IDs are consistent across nodes, so the files together
+contain complete traces (`kvctl_node.protocol.trace_messages`).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from kvctl_node.runtime.logs.rotating_file import RotatingFile
 
 
 class SpanFile:
-    """Where a node writes its spans. A full disk costs spans, and nothing else."""
+    """A node's span file. If the disk is full, spans are dropped and the node is unaffected."""
 
     def __init__(self, home: Path, cluster: str) -> None:
         self._file = RotatingFile(home / TRACE_FILE)
@@ -27,7 +27,7 @@ class SpanFile:
         self.close = self._file.close
 
     def write(self, spans: Sequence[tuple[str, Span]]) -> None:
-        """Append spans, each with the id of its trace. Their times are of the monotonic clock."""
+        """Append (trace ID, span) pairs, converting their monotonic times to wall-clock times."""
         epoch_ns = time.time_ns() - time.monotonic_ns()
         lines = [
             trace_line(trace_id, [span], self._resource, epoch_ns=epoch_ns) + b"\n"

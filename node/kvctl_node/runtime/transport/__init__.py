@@ -1,9 +1,9 @@
-"""The node's sockets: frames in, messages out.
+"""The node's ZeroMQ transport, which converts between frames and messages.
 
-* `zmq_transport`: all sockets of a node.
-* `peer_links`: the connections to all peers, new members included.
-* `curve_sockets`, `authenticator`: encrypted sockets, and who may connect to them.
-* `traffic`: takes in what waits at a socket, and makes frames of messages, within bounds; counts
-  what went through, and what did not.
-* `socket_poll`: waits for many sockets with one system call, in clients, too.
+* `zmq_transport`: owns all of a node's sockets.
+* `peer_links`: maintains the outgoing connection to each peer, including new members.
+* `curve_sockets`: creates encrypted sockets with bounded queues.
+* `authenticator`: checks the key of each incoming connection.
+* `frame_io`: reads and builds frames within size limits, and counts traffic and drops.
+* `poller`: waits on many sockets with one system call. The client uses it too.
 """

@@ -1,22 +1,23 @@
-"""The authenticator: decides for every new connection whether its CURVE key is allowed.
+"""The authenticator, which checks the CURVE key of each new connection against an allowlist.
 
-libzmq asks over ZAP, the ZeroMQ Authentication Protocol (RFC 27): during each handshake it sends a
-request to `inproc://zeromq.zap.01` in the same context and goes on when the reply says 200. The
-socket behind that address is polled by the node's own loop; no thread is needed, and a handshake
-simply waits until the turn is over.
+libzmq uses ZAP, the ZeroMQ Authentication Protocol (RFC 27): during each handshake, it sends a
+request to `inproc://zeromq.zap.01` in the same context, and proceeds if the reply has status 200.
+The node's event loop polls that socket, so no thread is needed, and a handshake waits until the
+current turn ends.
 
-Two domains, two lists: sockets of the domain `peer` let in the keys of nodes, sockets of the domain
-`client` let in the one key clients share. A node's key opens no client socket and the client's key
-no peer socket, so the program under test cannot pose as a replica.
+There are two domains. Sockets in the `peer` domain accept only node keys, and sockets in the
+`client` domain accept only the key that clients share. A program under test therefore cannot
+impersonate a replica.
 
-The reply names the owner of the key as the connection's User-Id, and libzmq attaches it to every
-message that arrives over that connection: the transport holds peers to it.
+The reply sets the connection's User-Id to the key's owner. libzmq attaches it to every message on
+that connection, and the transport checks it against the sender named in each peer frame.
 
-An unknown key may belong to a node that was just added. So the authenticator reads the key
-directory again, but at most once a second, so that strangers cannot keep the node busy.
+An unknown key may belong to a node that was just added, so the authenticator rereads the key
+directory. It does so at most once a second, so that unauthorized connections cannot keep the node
+busy.
 
-A refusal is final for that connection: after ZAP status 400 libzmq's client end gives up.
-`peer_links` connects again.
+A rejection is final: after ZAP status 400, libzmq on the connecting side does not retry.
+`peer_links` opens a new connection instead.
 """
 
 from __future__ import annotations
@@ -41,13 +42,13 @@ logger = logging.getLogger(__name__)
 
 
 class Authenticator:
-    """Answers ZAP requests from the keys in one directory. Bind it before any other socket."""
+    """A ZAP handler for the keys in one directory. Create it before binding any other socket."""
 
     def __init__(self, context: zmq.Context[zmq.Socket[bytes]], keys_dir: Path, clock: Clock):
         self.accepted = 0
-        """Handshakes let in."""
+        """Number of handshakes accepted."""
         self.refused = 0
-        """Handshakes turned away."""
+        """Number of handshakes rejected."""
         self._keys_dir = keys_dir
         self._clock = clock
         self._owners: dict[bytes, str] = {}
@@ -58,7 +59,7 @@ class Authenticator:
         self._read_keys()
 
     def answer_waiting(self) -> bool:
-        """Answer the handshakes that wait, up to a bound per turn; False if some may be left."""
+        """Reply to a bounded number of ZAP requests. Return False if more may be waiting."""
         for _ in range(HANDSHAKES_PER_TURN_MAX):
             try:
                 request = self.socket.recv_multipart(zmq.NOBLOCK)
@@ -68,11 +69,11 @@ class Authenticator:
         return False
 
     def close(self) -> None:
-        """Release the socket; CURVE handshakes in this context fail from now on."""
+        """Close the socket. Any later CURVE handshake in this context fails."""
         self.socket.close(linger=0)
 
     def _reply(self, request: list[bytes]) -> list[bytes]:
-        """One ZAP reply: version, request id, status code, status text, user id, metadata."""
+        """Return the ZAP reply: version, request ID, status code and text, user ID, metadata."""
         request_id = request[1] if len(request) > 1 else b""
         owner = self._admitted(request)
         if owner is None:
@@ -83,7 +84,7 @@ class Authenticator:
         return [ZAP_VERSION, request_id, b"200", b"OK", owner.encode("ascii"), b""]
 
     def _admitted(self, request: list[bytes]) -> str | None:
-        """The owner of the key, if it may connect to this domain."""
+        """Return the owner of the request's key if it may connect to the domain, or else None."""
         if len(request) != 7:
             return None
         version, _, domain, _, _, mechanism, key = request
@@ -95,7 +96,7 @@ class Authenticator:
         return owner if (owner == CLIENT_KEY_NAME) == (domain == CLIENT_DOMAIN) else None
 
     def _owner_of(self, key: bytes) -> str | None:
-        """Look a key up, in the directory too if it was not read within the last second."""
+        """Return a key's owner. For an unknown key, reread the directory at most once a second."""
         owner = self._owners.get(key)
         if owner is None and self._clock.now().monotonic_s >= self._read_at_s + REREAD_INTERVAL_S:
             self._read_keys()

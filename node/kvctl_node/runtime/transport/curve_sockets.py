@@ -1,7 +1,7 @@
-"""Making a node's sockets: every one with CURVE, bounded queues and a bounded frame size.
+"""Factories for a node's sockets, all with CURVE, bounded queues and a maximum frame size.
 
-The limits are libzmq's own, so they hold before a byte reaches Python: a frame that announces more
-than `message_bytes_max` closes its connection, and a queue that is full refuses the next frame.
+libzmq enforces the limits before any data reaches Python. A frame that declares a size above
+`message_bytes_max` closes its connection, and a full queue rejects the next frame.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ if TYPE_CHECKING:
     from kvctl_node.config import LimitsConfig
 
 LINGER_MS = 250
-"""How long a closing socket may go on delivering what was already sent."""
+"""How long a closing socket may continue to deliver queued frames."""
 RECONNECT_FIRST_MS = 100
 RECONNECT_MAX_MS = 1000
 CURVE_OVERHEAD_BYTES = 33
-"""What a CURVE MESSAGE command adds to a frame (RFC 26): name, nonce, box, flags."""
+"""Bytes that a CURVE MESSAGE command adds to a frame (RFC 26): name, nonce, box and flags."""
 _LOOPBACK_BACKLOG = 1024
 
 
 class PortTakenError(StoreError):
-    """Somebody else listens on a port this node was given."""
+    """Another process is listening on one of this node's ports."""
 
 
 def server_socket(
@@ -38,7 +38,7 @@ def server_socket(
     domain: bytes,
     limits: LimitsConfig,
 ) -> zmq.Socket[bytes]:
-    """A socket to be bound: clients prove their key to the authenticator of `domain`."""
+    """Create an unbound server socket whose connections are authenticated in ZAP `domain`."""
     socket = _bounded_socket(context, kind, limits)
     socket.setsockopt(zmq.BACKLOG, _LOOPBACK_BACKLOG)
     socket.setsockopt(zmq.ZAP_DOMAIN, domain)
@@ -55,11 +55,11 @@ def link_socket(
     limits: LimitsConfig,
     silence_max_ms: int,
 ) -> zmq.Socket[bytes]:
-    """A DEALER to be connected to one peer, whose public key is known.
+    """Create an unconnected DEALER socket for the peer whose public key is `server_key`.
 
-    ZMQ_IMMEDIATE: nothing queues towards a peer that is not there, a send fails instead. Unsent
-    data that stays unacknowledged for `silence_max_ms` breaks the connection (TCP user timeout),
-    so that a host that vanished is not waited for as long as TCP would.
+    With ZMQ_IMMEDIATE, a send to a disconnected peer fails instead of being queued. The connection
+    is closed if data stays unacknowledged for `silence_max_ms` (the TCP user timeout), which
+    detects a vanished host sooner than TCP's default does.
     """
     socket = _bounded_socket(context, zmq.DEALER, limits)
     socket.setsockopt(zmq.IMMEDIATE, 1)
@@ -73,7 +73,7 @@ def link_socket(
 
 
 def bind(socket: zmq.Socket[bytes], endpoint: str, node: str) -> None:
-    """Listen. Raises `PortTakenError`, or `ConfigError` if the address cannot be used at all."""
+    """Bind a socket. Raises `PortTakenError`, or `ConfigError` if the address is unusable."""
     port = endpoint.rpartition(":")[2]
     if port == "0":
         raise ConfigError(
@@ -92,8 +92,11 @@ def bind(socket: zmq.Socket[bytes], endpoint: str, node: str) -> None:
 
 
 def sender(socket: zmq.Socket[bytes]) -> Callable[[bytes, int], object]:
-    """`socket.send` for a frame and flags alone. pyzmq's own also looks for options that only other
-    kinds of sockets know, and finding it costs as much as a small call."""
+    """Return the socket's low-level `send(data, flags)` method, bound for reuse.
+
+    pyzmq's wrapper also handles options that apply only to other socket types, and looking the
+    method up costs as much as a small call.
+    """
     send: Callable[[bytes, int], object] = super(zmq.Socket, socket).send
     return send
 

@@ -1,13 +1,12 @@
-"""What goes through a node's sockets: frames in and out, within bounds, and counted.
+"""Reading and building frames within size limits, and counting the traffic.
 
-* `Inbox` takes in what waits at a ROUTER, at most so much in a turn.
-* `split_into_frames` makes frames of a turn's messages: one a destination, several where it gets
-  too large.
-* `TrafficCounters` counts both. Whatever is dropped or refused is counted under a word that says
-  why, so that no loss is silent.
+* `Inbox` reads a bounded number of frames per turn from a ROUTER socket.
+* `split_into_frames` encodes a turn's messages for one destination as one frame, or as several if
+  they are too large.
+* `TrafficCounters` counts both directions. Every drop is counted by reason, so no loss is silent.
 
-Reading one frame takes six steps of pyzmq, and each turn of a node reads at least one. So what can
-be looked up beforehand, is: to find a method of a pyzmq socket costs as much as a small call.
+Reading a frame takes six pyzmq calls, and every turn reads at least one. Socket methods are
+therefore bound in advance, because looking one up costs as much as a small call.
 """
 
 from __future__ import annotations
@@ -28,11 +27,11 @@ from kvctl_node.protocol.status import TrafficSnapshot
 from kvctl_node.runtime.transport.poller import SocketPoll
 
 FRAMES_PER_TURN_MAX = 512
-"""Per socket. Bounds how long a turn, and with it the oldest answer, can take."""
+"""Per-socket limit that bounds the duration of a turn, and therefore response latency."""
 BYTES_PER_TURN_MAX = 32 * 1024 * 1024
-"""Per socket. Bounds the memory of a turn when frames are large."""
+"""Per-socket limit that bounds a turn's memory use when frames are large."""
 
-# Plain integers: combining two members of an enum costs as much as receiving a frame.
+# These are plain integers because combining enum flags costs as much as receiving a frame.
 _NOBLOCK, _POLLIN, _EVENTS = int(zmq.NOBLOCK), int(zmq.POLLIN), int(zmq.EVENTS)
 _WITHOUT_COPY: Final = False
 
@@ -43,7 +42,7 @@ _Message = TypeVar("_Message")
 
 
 class TrafficCounters:
-    """Totals since the process started. Bytes are of whole frames, before encryption."""
+    """Traffic totals since the process started. Byte counts are frame sizes before encryption."""
 
     def __init__(self) -> None:
         self.frames_in = 0
@@ -53,23 +52,23 @@ class TrafficCounters:
         self.bytes_in = 0
         self.bytes_out = 0
         self.dropped: Counter[str] = Counter()
-        """Messages that were not sent, by reason: `peer_unreachable`, `client_gone`, ..."""
+        """Unsent messages by reason, such as `peer_unreachable` or `client_gone`."""
         self.malformed: Counter[str] = Counter()
-        """Frames that were not handled, by reason: a codec reason, `multipart`, `impostor`."""
+        """Discarded incoming frames by reason: a codec error, `multipart` or `impostor`."""
 
     def sent(self, messages: int, size_bytes: int) -> None:
-        """One frame was handed to the operating system's queue."""
+        """Count one frame that was queued for sending."""
         self.frames_out += 1
         self.messages_out += messages
         self.bytes_out += size_bytes
 
     def snapshot(self) -> TrafficSnapshot:
-        """A copy for status and metrics."""
+        """Return a copy of the counters for status reports and metrics."""
         return msgspec.convert(self, TrafficSnapshot, from_attributes=True)
 
 
 class Inbox(Generic[_Taken]):
-    """The frames of one ROUTER."""
+    """Reader of the incoming frames of one ROUTER socket."""
 
     def __init__(
         self,
@@ -78,48 +77,50 @@ class Inbox(Generic[_Taken]):
         traffic: TrafficCounters,
         accept: Callable[[bytes, zmq.Frame], tuple[_Taken, int]],
     ) -> None:
-        """`accept` decodes a frame, which came under this identity, and says how many messages are
-        in it. It raises `MalformedFrameError` for one that is not well formed."""
+        """`decode(identity, frame)` returns the decoded frame and the number of messages in it.
+
+        The callback raises `MalformedFrameError` for an invalid frame.
+        """
         self.descriptor = poll.add_socket(socket)
         self._socket, self._poll = socket, poll
         self._traffic, self._accept = traffic, accept
         self._receive, self._get = socket.recv, socket.get
         self._rounds = (None,) * FRAMES_PER_TURN_MAX
-        """To be gone through: making a range takes longer than going through one round."""
+        """Preallocated loop counter, because creating a `range` costs more than one iteration."""
 
     def take(self) -> list[_Taken]:
-        """The well-formed frames that wait. To be called when the descriptor was readable."""
+        """Return the valid frames that are waiting. Call this when the descriptor is readable."""
         receive, traffic = self._receive, self._traffic
-        taken: list[_Taken] = []
+        frames: list[_Taken] = []
         stop_at = traffic.bytes_in + BYTES_PER_TURN_MAX
         for _ in self._rounds:
             try:
                 identity = receive(_NOBLOCK)
             except zmq.Again:
-                return taken  # the descriptor was readable for another reason
+                return frames  # The descriptor was readable for a reason other than a message.
             frame = receive(_NOBLOCK, _WITHOUT_COPY)
             try:
                 if frame.more:
                     raise self._multipart()
-                one, messages = self._accept(identity, frame)
+                decoded, messages = self._accept(identity, frame)
             except MalformedFrameError as error:
                 traffic.malformed[error.reason] += 1
                 logger.warning("dropped a frame (%s): %s", error.reason, error.message)
             else:
-                taken.append(one)
+                frames.append(decoded)
                 traffic.frames_in += 1
                 traffic.messages_in += messages
                 traffic.bytes_in += len(frame)
-            # Asking is cheaper than being refused: an exception takes as long as two frames.
+            # Check before receiving, because catching `zmq.Again` costs as much as two frames.
             if not int(self._get(_EVENTS)) & _POLLIN:
-                return taken
+                return frames
             if traffic.bytes_in >= stop_at:
                 break
         self._poll.ask_again(self.descriptor)
-        return taken
+        return frames
 
     def _multipart(self) -> MalformedFrameError:
-        """Skip the parts nobody asked for, so that the next read begins a message."""
+        """Discard the remaining parts of a multipart message, and return the error to raise."""
         while self._socket.getsockopt(zmq.RCVMORE):
             self._socket.recv(zmq.NOBLOCK)
         return MalformedFrameError("multipart", "multipart messages are not supported")
@@ -131,10 +132,11 @@ def split_into_frames(
     limits: LimitsConfig,
     traffic: TrafficCounters,
 ) -> list[tuple[list[_Message], bytes]]:
-    """Encode messages as one frame, or by halves as several if it gets too large.
+    """Encode messages as one frame, or split them in half recursively until each frame fits.
 
-    Half of `frame_bytes_max` is the aim; a single message may be as large as a receiver accepts at
-    all (`message_bytes_max`). A message that is larger still is dropped and counted.
+    Returns (messages, encoded frame) pairs. The target size is half of `frame_bytes_max`, but a
+    single message may be as large as `message_bytes_max`, the receiver's limit. A larger message is
+    dropped and counted.
     """
     if len(messages) <= MESSAGES_PER_FRAME_MAX:
         data = encode_frame(frame_of(messages))

@@ -1,16 +1,16 @@
-"""This node's links to all its peers: made, watched, and replaced when libzmq gives one up.
+"""Outgoing links to peers: connecting, monitoring, and replacing those that libzmq abandons.
 
-Peer traffic is one-way per connection: what n1 says to n2 goes over n1's DEALER into n2's ROUTER,
-and n2's answers over n2's own DEALER. So a link that is cut in one direction only is just that.
+Each connection carries traffic in one direction. Messages from n1 to n2 go from n1's DEALER to n2's
+ROUTER, and n2 responds through its own DEALER. A link can therefore be cut in just one direction.
 
-A socket monitor tells when a link comes up (the CURVE handshake succeeded, so the peer is who it
-should be and accepted us) and when it goes down (the connection closed). Nothing tells sooner that
-a process died. Silence is judged by the core, by unanswered probes.
+A socket monitor reports when a link comes up (the CURVE handshake succeeded, so both sides are
+authenticated) and when it goes down (the connection closed). This is the earliest sign that a peer
+process has died. The core detects unresponsive peers separately, through probes.
 
-libzmq reconnects by itself with one exception: when the other end answered, but not with the
-handshake it should (another program holds that port, or our key is refused), it gives up for good.
-The trace of that is a closed connection that neither came up nor failed in transit. Such a link is
-`broken`, and is replaced.
+libzmq reconnects automatically, with one exception: it gives up permanently if the other end
+responds with a bad handshake, because another program has the port or our key is rejected. The
+monitor then reports a disconnect without an earlier successful or interrupted handshake. Such a
+link is marked `broken` and replaced.
 """
 
 from __future__ import annotations
@@ -35,33 +35,33 @@ _UP = int(zmq.EVENT_HANDSHAKE_SUCCEEDED)
 _DOWN = int(zmq.EVENT_DISCONNECTED)
 _INTERRUPTED = int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL)
 _MONITOR_EVENT = struct.Struct("=Hi")
-"""First part of a monitor message: event number and its value, in native byte order."""
+"""First part of a monitor message: the event number and its value, in native byte order."""
 
 logger = logging.getLogger(__name__)
 
 
 class PeerLink:
-    """Owns a connected DEALER and its monitor."""
+    """A DEALER socket connected to one peer, and the socket's monitor."""
 
     def __init__(self, spec: NodeSpec, socket: zmq.Socket[bytes]) -> None:
         self.spec, self.peer = spec, spec.name
         self.socket, self.send = socket, sender(socket)
         self.connected = False
         self.broken = False
-        """True once libzmq has given up on this connection."""
+        """Whether libzmq has stopped trying to reconnect."""
         self._interrupted = False
-        """The connection was lost during the handshake: libzmq tries again."""
+        """Whether the connection was lost during the handshake, in which case libzmq retries."""
         self.connections = 0
-        """How often the link came up."""
+        """Number of times that the link has come up."""
         self.sent_bytes = 0
-        """In frames, since this process started."""
+        """Total size of the frames sent on this link."""
         # The monitor is attached first, so that no event of the connection is missed.
         self.monitor: zmq.Socket[bytes] = socket.get_monitor_socket(_UP | _DOWN | _INTERRUPTED)
         self.monitor.setsockopt(zmq.LINGER, 0)
         socket.connect(spec.peer_endpoint)
 
     def receive_changes(self) -> list[bool]:
-        """Whether the link came up (True) or went down (False), in order, since the last call."""
+        """Return the state changes since the last call, in order: True for up, False for down."""
         changes: list[bool] = []
         while True:
             try:
@@ -86,20 +86,20 @@ class PeerLink:
                 logger.warning("handshake with %s failed", self.peer)
 
     def close(self) -> None:
-        """Close both sockets; frames already queued may linger for a moment."""
+        """Close both sockets. Queued frames may linger briefly."""
         self.socket.disable_monitor()
         self.monitor.close(linger=0)
         self.socket.close()
 
 
 RETRY_S = 1.0
-"""How soon after links were made others are made, or the same ones again."""
+"""Minimum interval between attempts to create or replace links."""
 LINK_SILENCE_FACTOR = 3
-"""TCP may go unacknowledged this many times longer than the core tolerates silence."""
+"""The TCP user timeout, as a multiple of `timing.link_dead_after_ms`."""
 
 
 class PeerLinks:
-    """One link per peer; a timed part. Whoever waits on `poll` learns when a monitor has news."""
+    """One link per peer, maintained on a timer. The monitors are registered with `poll`."""
 
     def __init__(
         self,
@@ -110,10 +110,10 @@ class PeerLinks:
         own_key: CurveKey,
         keys_dir: Path,
     ) -> None:
-        """Raises `ConfigError` if a key is missing."""
+        """Connect to the configured peers. Raises `ConfigError` if a peer's key is missing."""
         self.by_peer: dict[str, PeerLink] = {}
         self.handshakes_failed = 0
-        """Links replaced because the other end did not speak as it should."""
+        """Number of links that were replaced because their handshake failed."""
         self._context = context
         self._poll = poll
         self._config = config
@@ -121,31 +121,32 @@ class PeerLinks:
         self._keys_dir = keys_dir
         self._own_key = own_key
         self._monitors: dict[int, PeerLink] = {}
-        """The links by their monitors' descriptors."""
+        """Links by the file descriptor of their monitor."""
         self._addresses = Addresses(config)
         self._settled: Mapping[str, NodeSpec] | None = self._addresses.specs
-        """The addresses to which all links were made; None if there is something left to do."""
+        """The addresses that all links match, or None if links still need to be updated."""
         self._retry_s = 0.0
         for spec in config.nodes:
             if spec.name != own_name:
                 self._connect(spec)
 
     def follow(self, addresses: Addresses) -> None:
-        """From now on link to those whom the map of the cluster names as well."""
+        """Take peer addresses from `addresses`, which includes the members of the topology."""
         self._addresses = addresses
 
     def on_tick(self, now: Instant) -> None:
-        """Make the links that are missing, broken, or to another address.
+        """Create missing links, and replace those that are broken or have an outdated address.
 
-        A member whose public key has not arrived in the directory of keys yet is tried again. Those
-        who left keep their link until they stop: they ask whether enough of the others know.
+        A member whose public key is not in the key directory yet is retried later. A removed member
+        keeps its link until it stops, because it still asks whether enough nodes know of its
+        removal.
         """
-        wanted = self._addresses.specs
-        if wanted is self._settled or now.monotonic_s < self._retry_s:
+        specs = self._addresses.specs
+        if specs is self._settled or now.monotonic_s < self._retry_s:
             return
         self._retry_s = now.monotonic_s + RETRY_S
-        self._settled = wanted
-        for name, spec in wanted.items():
+        self._settled = specs
+        for name, spec in specs.items():
             link = self.by_peer.get(name)
             if name == self._own_name or (link and link.spec == spec and not link.broken):
                 continue
@@ -155,20 +156,20 @@ class PeerLinks:
             except ConfigError as error:
                 logger.warning("cannot connect to %s yet: %s", name, error.message)
                 self._settled = None
-        for name in self.by_peer.keys() - wanted.keys():
+        for name in self.by_peer.keys() - specs.keys():
             if self.by_peer[name].connected:
                 self._settled = None
             else:
                 self._close(name)
 
     def next_s(self) -> float:
-        """When to try again, on the monotonic clock; infinity if all links were made."""
+        """Return the monotonic time of the next retry, or infinity if all links are up to date."""
         return math.inf if self._addresses.specs is self._settled else self._retry_s
 
     def receive_changes(self, ready: Collection[int]) -> list[tuple[str, bool]]:
-        """Links that came up (True) or went down (False), as (peer, connected), in order.
+        """Return (peer, connected) for each link state change, in order.
 
-        `ready`: the descriptors that were readable.
+        `ready` contains the descriptors that the last poll reported as readable.
         """
         changes: list[tuple[str, bool]] = []
         if not self._monitors.keys().isdisjoint(ready):
@@ -180,7 +181,7 @@ class PeerLinks:
         return changes
 
     def _connect(self, spec: NodeSpec) -> None:
-        """Begin to keep a link to a peer, in the place of the one there was."""
+        """Create a link to a peer, replacing any existing one."""
         socket = link_socket(
             self._context,
             own=self._own_key,
@@ -195,8 +196,8 @@ class PeerLinks:
 
     def _close(self, name: str) -> None:
         link = self.by_peer.pop(name)
-        for descriptor, one in list(self._monitors.items()):
-            if one is link:
+        for descriptor, monitored_link in list(self._monitors.items()):
+            if monitored_link is link:
                 self._poll.remove(descriptor)
                 del self._monitors[descriptor]
         link.close()

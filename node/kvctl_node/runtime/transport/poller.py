@@ -1,19 +1,19 @@
-"""Waiting for many ZeroMQ sockets and descriptors at the price of one system call.
+"""A poller that waits on many ZeroMQ sockets and file descriptors with one system call.
 
-`zmq.Poller` checks every socket before and after it waits. That is a system call for each, mostly
-for sockets without any traffic, such as monitors. `SocketPoll` waits on the sockets' descriptors
-(ZMQ_FD) alone. Such a descriptor becomes readable when the socket's I/O thread has news, most often
-that a message came. It is *edge-triggered*: the next call on the socket, whatever it is for, takes
-in the news, and the descriptor falls silent. So there are two duties:
+`zmq.Poller` checks every socket before and after it waits, which costs a system call per socket,
+mostly for idle ones such as monitors. `SocketPoll` waits only on the sockets' descriptors (ZMQ_FD).
+Such a descriptor becomes readable when the I/O thread has an update for the socket, usually a new
+message. It is *edge-triggered*: any call on the socket consumes the update and resets the
+descriptor. Callers therefore have two duties:
 
-* whoever takes messages from a socket goes on until it has no more, or says `ask_again`;
-* whoever sends through a socket that also receives says `ask_again`, too.
+* After receiving, either drain the socket completely or call `recheck`.
+* After sending on a socket that also receives, call `recheck`.
 
-A descriptor that is readable does not promise a message.
+A readable descriptor does not guarantee that a message is waiting.
 
-Each peer has a monitor, so there are many descriptors in a large cluster. Linux can keep the list
-of them itself (`epoll`); otherwise it is handed over with each call. Such a list is shared with
-forked processes, so only a process that forks nothing may have it.
+Each peer has a monitor, so a large cluster has many descriptors. On Linux, `epoll` keeps the list
+in the kernel instead of passing it with every call. Forked children would share that list, so
+`epoll` is used only in processes that do not fork.
 """
 
 from __future__ import annotations
@@ -23,28 +23,28 @@ import sys
 
 import zmq
 
-# Plain integers: combining two members of an enum costs as much as receiving a frame.
+# These are plain integers because combining enum flags costs as much as receiving a frame.
 _EVENTS, _TO_READ = int(zmq.EVENTS), int(zmq.POLLIN)
 TO_READ_OR_SEND = int(zmq.POLLIN | zmq.POLLOUT)
 
 
 class SocketPoll:
-    """What there is to read. Everything is known by its descriptor."""
+    """A poller for sockets and file descriptors, all of which are identified by descriptor."""
 
     def __init__(self, *, forks: bool = False) -> None:
-        """`forks`: whether this process may fork while this is in use."""
+        """Pass `forks=True` if the process may fork while the poller is in use."""
         if sys.platform == "linux" and not forks:
             self._poll: select.epoll | select.poll = select.epoll()
             self._unit_ms = 1000
         else:
             self._poll, self._unit_ms = select.poll(), 1
         self._sockets: dict[int, tuple[zmq.Socket[bytes], int]] = {}
-        """Each with what it is watched for."""
+        """(socket, event mask) by descriptor."""
         self._doubtful: set[int] = set()
-        """Sockets whose descriptor may be silent though messages wait."""
+        """Descriptors that may not signal even though their socket is ready."""
 
     def add_socket(self, socket: zmq.Socket[bytes], events: int = _TO_READ) -> int:
-        """Watch a socket; its descriptor, by which `wait` speaks of it."""
+        """Watch a socket, and return the descriptor by which `wait` identifies it."""
         descriptor = int(socket.getsockopt(zmq.FD))
         self._poll.register(descriptor, select.POLLIN)
         self._sockets[descriptor] = socket, events
@@ -52,27 +52,27 @@ class SocketPoll:
         return descriptor
 
     def watch_for(self, descriptor: int, events: int = _TO_READ) -> None:
-        """From now on watch a socket for something else."""
+        """Change the events that a socket is watched for."""
         self._sockets[descriptor] = self._sockets[descriptor][0], events
         self._doubtful.add(descriptor)
 
     def add(self, descriptor: int) -> None:
-        """Watch a descriptor that is no socket's."""
+        """Watch a plain file descriptor for readability."""
         self._poll.register(descriptor, select.POLLIN)
 
     def remove(self, descriptor: int) -> None:
-        """Watch it no longer."""
+        """Stop watching a descriptor."""
         self._poll.unregister(descriptor)
         self._sockets.pop(descriptor, None)
         self._doubtful.discard(descriptor)
 
     def ask_again(self, descriptor: int) -> None:
-        """Before waiting, ask this socket, if it is watched, whether a message waits."""
+        """Make the next `wait` query this socket directly. Unwatched descriptors are ignored."""
         if descriptor in self._sockets:
             self._doubtful.add(descriptor)
 
     def wait(self, timeout_ms: int) -> set[int]:
-        """Descriptors of all on which something may wait; empty if the time passed before."""
+        """Return the descriptors that may be ready, or an empty set on timeout."""
         ready: set[int] = set()
         if self._doubtful:
             for descriptor in self._doubtful:

@@ -1,18 +1,18 @@
-"""A node's sockets: what arrives becomes messages, what the outbox holds becomes frames.
+"""A node's sockets, which decode incoming frames and send the outbox's messages.
 
     client ROUTER   bound      requests in, replies out; never subject to injected faults
-    peer ROUTER     bound      frames of other nodes in; nothing is ever sent through it
-    DEALER per peer connected  frames out (`peer_links`)
+    peer ROUTER     bound      frames from other nodes; receive-only
+    DEALER per peer connected  frames to other nodes (`peer_links`)
     event PUB       bound      events out
 
 Invariants:
 
-* nothing blocks: a frame that cannot be queued at once is dropped and counted;
-* at most one frame per destination and turn, unless it would get too large, then several;
-* at most a bounded number of frames and bytes is taken in per turn;
-* a peer frame counts only if the name in it is the owner of the CURVE key it came under;
-* injected faults (`link_faults`) act on peer messages only, and without one they cost one look;
-* bytes that are not a frame are counted by reason, logged sparingly and dropped.
+* Nothing blocks. A frame that cannot be queued immediately is dropped and counted.
+* Each destination gets at most one frame per turn, unless the messages are too large for one.
+* A turn reads a bounded number of frames and bytes.
+* A peer frame is accepted only if its sender owns the CURVE key of the connection.
+* Injected faults (`link_faults`) affect only peer messages, and cost one flag check when inactive.
+* Malformed frames are counted by reason, logged with a rate limit, and dropped.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from kvctl_node.runtime.transport.frame_io import Inbox, TrafficCounters, split_
 from kvctl_node.runtime.transport.peer_links import PeerLink, PeerLinks
 from kvctl_node.runtime.transport.poller import SocketPoll
 
-# Plain integers: combining two members of an enum costs as much as receiving a frame.
+# These are plain integers because combining enum flags costs as much as receiving a frame.
 _NOBLOCK = int(zmq.NOBLOCK)
 _MORE = int(zmq.SNDMORE) | _NOBLOCK
 
@@ -50,7 +50,7 @@ _Framing = Callable[[list[PeerMessage]], PeerFrame]
 
 
 class ZmqTransport:
-    """All sockets of one node. One thread uses it; `close` releases everything."""
+    """All sockets of one node. Use it from a single thread, and call `close` when done."""
 
     def __init__(
         self,
@@ -60,10 +60,13 @@ class ZmqTransport:
         clock: Clock,
         faults: LinkFaults | None = None,
     ) -> None:
-        """Bind and connect. Raises `ConfigError` (keys, addresses) or `PortTakenError`."""
+        """Bind the node's ports and connect to its peers.
+
+        Raises `ConfigError` for a bad key or address, or `PortTakenError`.
+        """
         self.name = name
         self.faults = faults or LinkFaults(name, random.Random())
-        """What happens to peer messages on purpose; nothing until a fault is set."""
+        """Injected faults that apply to peer messages. Initially empty."""
         self._delays = LinkDelays()
         self.peer_traffic = TrafficCounters()
         self.client_traffic = TrafficCounters()
@@ -74,11 +77,11 @@ class ZmqTransport:
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self._poll = SocketPoll()
         self._ready: set[int] = set()
-        """Every descriptor that was readable last: of sockets, of monitors, and those watched."""
+        """Descriptors that the last poll reported, including those of monitors and `watch`."""
         self.holds_frames = False
-        """Whether an injected delay keeps frames back."""
+        """Whether an injected delay is holding back any frames."""
         try:
-            # First of all: without it libzmq would let in any key.
+            # The authenticator must come first, because without it libzmq accepts any key.
             self._authenticator = Authenticator(self._context, keys_dir, clock)
             self._auth_descriptor = self._poll.add_socket(self._authenticator.socket)
             self._bind_all(config.node(name))
@@ -92,7 +95,7 @@ class ZmqTransport:
         self._peers = self._server(zmq.ROUTER, PEER_DOMAIN)
         self._clients = self._server(zmq.ROUTER, CLIENT_DOMAIN)
         self._events = self._server(zmq.PUB, CLIENT_DOMAIN)
-        # Mandatory: a reply that cannot be queued is an error to count, not silently gone.
+        # Make an unroutable reply raise an error, so that it is counted instead of silently lost.
         self._clients.setsockopt(zmq.ROUTER_MANDATORY, 1)
         bind(self._peers, own.peer_endpoint, self.name)
         bind(self._clients, own.client_endpoint, self.name)
@@ -109,23 +112,22 @@ class ZmqTransport:
             self._context, kind, own=self._own_key, domain=domain, limits=self._limits
         )
 
-    # ------------------------------------------------------------ in
+    # ------------------------------------------------------------ receiving
 
     def watch(self, descriptor: int) -> None:
-        """Let `receive` also return when this file descriptor becomes readable."""
+        """Make `receive` also return when this file descriptor becomes readable."""
         self._poll.add(descriptor)
 
     def unwatch(self, descriptor: int) -> None:
-        """Undo `watch`."""
+        """Stop watching a descriptor that was passed to `watch`."""
         self._poll.remove(descriptor)
 
     def stop_accepting(self) -> None:
-        """Leave clients' requests in their queue from now on; replies still go out."""
+        """Stop reading client requests. Replies are still sent."""
         self._poll.remove(self._requests_in.descriptor)
 
     def receive(self, timeout_ms: int) -> Arrivals:
-        """Wait for anything to do, at most `timeout_ms`, and take it in. Handshakes are answered
-        right here."""
+        """Wait up to `timeout_ms` for input and return it. Handshakes are handled internally."""
         ready = self._ready = self._poll.wait(timeout_ms)
         links: Sequence[tuple[str, bool]] = ()
         frames: Sequence[PeerFrame] = ()
@@ -147,7 +149,7 @@ class ZmqTransport:
             self._poll.ask_again(descriptor)
 
     def _let_through(self, frames: list[PeerFrame]) -> list[PeerFrame]:
-        """The frames that came over links which are not cut."""
+        """Drop and count frames that arrived over a cut link, and return the rest."""
         passed = []
         for frame in frames:
             if self.faults.refuses(frame.sender, len(frame.messages)):
@@ -157,7 +159,7 @@ class ZmqTransport:
         return passed
 
     def _accept_peer_frame(self, _identity: bytes, part: zmq.Frame) -> tuple[PeerFrame, int]:
-        """Decode a frame and hold its sender to the key it came under."""
+        """Decode a peer frame, and verify that its sender owns the connection's CURVE key."""
         frame = decode_peer_frame(part.bytes, self._frame_bytes_max)
         owner = part.get("User-Id")
         if frame.sender != owner:
@@ -169,24 +171,26 @@ class ZmqTransport:
     def _accept_requests(
         self, identity: bytes, part: zmq.Frame
     ) -> tuple[tuple[bytes, list[ClientRequest]], int]:
-        """Decode a client's frame."""
+        """Decode the requests in a client's frame."""
         requests = decode_requests(part.bytes, self._frame_bytes_max)
         return (identity, requests), len(requests)
 
-    # ------------------------------------------------------------ out
+    # ------------------------------------------------------------ sending
 
     def send(self, outbox: Outbox) -> None:
-        """Hand every message of a turn to its socket. Whoever calls has committed before."""
+        """Send all messages in the outbox. The caller must have committed the turn first."""
         if outbox.to_peers:
-            frame_of = partial(PeerFrame, self.name, outbox.ring_epoch, clock=outbox.trace.encoded)
-            self._send_to_peers(outbox.to_peers, frame_of)
+            make_frame = partial(
+                PeerFrame, self.name, outbox.ring_epoch, clock=outbox.trace.encoded
+            )
+            self._send_to_peers(outbox.to_peers, make_frame)
         for client, replies in outbox.to_clients.items():
             self._send_to_client(client, replies)
 
     def _send_to_peers(self, to_peers: Mapping[str, list[PeerMessage]], frame_of: _Framing) -> None:
-        """What a turn sends to several peers alike is encoded once."""
+        """Send messages to each peer, encoding consecutive identical lists only once."""
         links, traffic = self.links.by_peer, self.peer_traffic
-        framed: list[PeerMessage] = []
+        last_encoded: list[PeerMessage] = []
         frames: list[tuple[list[PeerMessage], bytes]] = []
         for peer, messages in to_peers.items():
             link = links.get(peer)
@@ -197,9 +201,9 @@ class ZmqTransport:
                 messages = self._past_faults(peer, messages, frame_of)  # noqa: PLW2901
                 if not messages:
                     continue
-            if messages != framed:
+            if messages != last_encoded:
                 frames = split_into_frames(messages, frame_of, self._limits, traffic)
-                framed = messages if frames and frames[0][0] is messages else []
+                last_encoded = messages if frames and frames[0][0] is messages else []
             for part, data in frames:
                 self._hand_over(link, data, len(part))
 
@@ -215,42 +219,42 @@ class ZmqTransport:
     def _past_faults(
         self, peer: str, messages: list[PeerMessage], frame_of: _Framing
     ) -> list[PeerMessage]:
-        """What injected faults leave to be sent now; what they delay is kept for later."""
-        departures = self.faults.outgoing(peer, messages)
-        if departures is None:
+        """Drop or delay messages according to the active faults, and return those to send now."""
+        plan = self.faults.outgoing(peer, messages)
+        if plan is None:
             return messages
         dropped = self.peer_traffic.dropped
-        if departures.lost:
-            dropped["link_fault"] += departures.lost
-        if departures.delayed:
+        if plan.lost:
+            dropped["link_fault"] += plan.lost
+        if plan.delayed:
             now_s = self._clock.now().monotonic_s
-            for wait_ms, waiting in departures.delayed.items():
+            for delay_ms, delayed in plan.delayed.items():
                 for part, data in split_into_frames(
-                    waiting, frame_of, self._limits, self.peer_traffic
+                    delayed, frame_of, self._limits, self.peer_traffic
                 ):
                     frame = HeldFrame(peer, data, len(part))
-                    if not self._delays.hold(frame, now_s + wait_ms / 1000):
+                    if not self._delays.hold(frame, now_s + delay_ms / 1000):
                         dropped["delay_queue_full"] += len(part)
             self.holds_frames = self._delays.bytes > 0
-        return departures.at_once
+        return plan.at_once
 
     def on_tick(self, now: Instant) -> None:
-        """Send what injected delays kept back until now.
+        """Send the delayed frames that are due.
 
-        It was decided in earlier turns, whose commits are done.
+        They come from earlier turns, which have already been committed.
         """
-        for held in self._delays.take_due(now.monotonic_s):
-            link = self.links.by_peer.get(held.peer)
+        for frame in self._delays.take_due(now.monotonic_s):
+            link = self.links.by_peer.get(frame.peer)
             if link is None or not link.connected:
-                self.peer_traffic.dropped["peer_unreachable"] += held.messages
-            elif self.faults.stops(held.peer, held.messages):
-                self.peer_traffic.dropped["link_fault"] += held.messages
+                self.peer_traffic.dropped["peer_unreachable"] += frame.messages
+            elif self.faults.stops(frame.peer, frame.messages):
+                self.peer_traffic.dropped["link_fault"] += frame.messages
             else:
-                self._hand_over(link, held.data, held.messages)
+                self._hand_over(link, frame.data, frame.messages)
         self.holds_frames = self._delays.bytes > 0
 
     def next_s(self) -> float:
-        """When a delayed frame is due, on the monotonic clock."""
+        """Return the monotonic time at which the next delayed frame is due."""
         return self._delays.next_s()
 
     def _send_to_client(self, client: bytes, replies: list[ReplyMessage]) -> None:
@@ -266,14 +270,14 @@ class ZmqTransport:
         self._poll.ask_again(self._requests_in.descriptor)
 
     def publish(self, topic: bytes, line: bytes) -> None:
-        """Offer one event to subscribers; those whose queue is full miss it."""
+        """Publish an event. Subscribers whose queue is full miss it."""
         self._events.send(topic, _MORE)
         self._events.send(line, _NOBLOCK)
 
-    # ------------------------------------------------------------ about
+    # ------------------------------------------------------------ status and shutdown
 
     def snapshot(self) -> TransportSnapshot:
-        """Counters, for status and metrics."""
+        """Return the transport's counters for status reports and metrics."""
         return TransportSnapshot(
             peers=self.peer_traffic.snapshot(),
             clients=self.client_traffic.snapshot(),
@@ -291,7 +295,7 @@ class ZmqTransport:
         )
 
     def close(self) -> None:
-        """Close every socket. Frames handed over before may take up to `LINGER_MS` to leave."""
+        """Close all sockets. Queued frames get up to `LINGER_MS` to be delivered."""
         self.links.close()
         for socket in (self._peers, self._clients, self._events):
             socket.close()
@@ -300,7 +304,7 @@ class ZmqTransport:
 
 
 def _why_not_to_client(error: zmq.ZMQError) -> str:
-    """The word a lost reply is counted under; anything unexpected is not ours to hide."""
+    """Return the drop reason for a reply that could not be sent. Re-raise unexpected errors."""
     if error.errno == zmq.EHOSTUNREACH:
         return "client_gone"
     if error.errno == zmq.EAGAIN:
