@@ -1,18 +1,18 @@
-"""The configuration of a cluster: one document, read by kvctl and by every node.
+"""The cluster configuration, which both kvctl and the nodes read.
 
-A person writes a TOML file (see `sample_configs/`); `kvctl up` completes it with identities and
-ports and keeps it as `cluster.json` in the cluster's directory. Both are the same `ClusterConfig`.
-Unknown fields, wrong types and contradictions are refused at the door with `ConfigError`
-(`config_file`).
+A user writes a TOML file (see `sample_configs/`). `kvctl up` adds IDs and ports, and saves the
+result as `cluster.json` in the cluster's directory. Both files decode to a `ClusterConfig`. Unknown
+fields, wrong types and inconsistent settings raise `ConfigError` when the file is loaded.
 
-Units stand last in every name: `_ms` milliseconds, `_bytes`, `_s` seconds.
+Setting names end with their unit: `_ms`, `_s` or `_bytes`.
 
-* `sections`: the tables of the document, such as `[quorum]` and `[timing]`.
-* `cluster`: the servers, and the document as a whole.
-* `config_file` reads and writes the document.
-* `data_centers`: in which of them a request needs a quorum.
-* `documents` reads what others wrote; `unknown_names`: what they meant by a name with a typo.
-* `node_directory` has the names of a node's files.
+* `cluster`: the top-level configuration and the node definitions.
+* `sections`: the TOML tables, such as `[quorum]` and `[timing]`.
+* `data_centers`: per-data-center replication factors and consistency levels.
+* `loader`: reads and writes configuration files.
+* `parsing`: lenient JSON and TOML decoding, with readable error messages.
+* `suggestions`: "did you mean" hints for misspelled names.
+* `node_layout`: the file names and exit codes of a node.
 """
 
 from kvctl_node.config.cluster import (

@@ -1,4 +1,4 @@
-"""The servers of a cluster, and its configuration as a whole."""
+"""The top-level cluster configuration and its node definitions."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from kvctl_node.errors import ConfigError
 NAME_PATTERN = re.compile(r"[a-z][a-z0-9-]{0,31}\Z")
 ZONE_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}\Z")
 RESERVED_NAME = "client"
-"""Not a node's: it is the name of the key that all clients share."""
+"""Not allowed as a node name, because it names the CURVE key that all clients share."""
 PARTITIONS_MAX = 1 << 16
 NODES_MAX = 256
 
@@ -43,7 +43,7 @@ class NodeSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Data center name. Empty in a single-data-center cluster."""
 
     def validate(self) -> None:
-        """Raises `ConfigError` when a field is out of its range."""
+        """Raise `ConfigError` if a field is invalid."""
         if not NAME_PATTERN.match(self.name):
             raise ConfigError(
                 f"invalid node name {self.name!r}",
@@ -68,13 +68,13 @@ class NodeSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         for port in (self.client_port, self.peer_port, self.event_port):
             if not 0 <= port <= 65535:
                 raise ConfigError(f"invalid port number {port}")
-        chosen = [port for port in self.ports if port]
-        if len(set(chosen)) != len(chosen):
-            raise ConfigError(f"node {self.name} uses the same port more than once: {chosen}")
+        assigned = [port for port in self.ports if port]
+        if len(set(assigned)) != len(assigned):
+            raise ConfigError(f"node {self.name} uses the same port more than once: {assigned}")
 
     @property
     def ports(self) -> tuple[int, int, int]:
-        """Client, peer and event port."""
+        """The client, peer and event ports."""
         return self.client_port, self.peer_port, self.event_port
 
     @property
@@ -132,19 +132,19 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def centers(self) -> dict[str, str]:
-        """Node → its data center; empty where the cluster names none."""
+        """Data center of each node, by node name. Empty in a single-data-center cluster."""
         return {spec.name: spec.dc for spec in self.nodes} if self.replicas else {}
 
     def validate(self) -> None:
-        """Raises `ConfigError` with the first contradiction found."""
+        """Raise `ConfigError` for the first invalid or inconsistent setting."""
         if not self.nodes:
             raise ConfigError("a cluster needs at least one node")
         if len(self.nodes) > NODES_MAX:
             raise ConfigError(f"too many nodes: {len(self.nodes)} (the limit is {NODES_MAX})")
         names = self.names
         if len(set(names)) != len(names):
-            twice = next(name for name in names if names.count(name) > 1)
-            raise ConfigError(f"duplicate node name {twice!r}")
+            duplicate = next(name for name in names if names.count(name) > 1)
+            raise ConfigError(f"duplicate node name {duplicate!r}")
         for spec in self.nodes:
             spec.validate()
         self._validate_ports()
@@ -177,18 +177,18 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             )
 
     def _validate_ports(self) -> None:
-        """Raises `ConfigError` if two nodes of one host want the same port."""
-        takers: dict[tuple[str, int], str] = {}
+        """Raise `ConfigError` if two nodes on the same host use the same port."""
+        port_owners: dict[tuple[str, int], str] = {}
         for spec in self.nodes:
             for port in spec.ports:
-                taker = takers.setdefault((spec.host, port), spec.name)
-                if port and taker != spec.name:
+                owner = port_owners.setdefault((spec.host, port), spec.name)
+                if port and owner != spec.name:
                     raise ConfigError(
-                        f"{taker} and {spec.name} are both configured to use port {port}"
+                        f"{owner} and {spec.name} are both configured to use port {port}"
                     )
 
     def node(self, name: str) -> NodeSpec:
-        """The spec of a node; raises `ConfigError` if there is none of that name."""
+        """Return the definition of the named node. Raises `ConfigError` if the node is unknown."""
         for spec in self.nodes:
             if spec.name == name:
                 return spec
@@ -197,7 +197,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def _is_ipv4(text: str) -> bool:
-    """Whether this is four numbers from 0 to 255. (`ipaddress` costs a command milliseconds.)"""
+    """Return whether `text` is an IPv4 address, without the milliseconds `ipaddress` would add."""
     parts = text.split(".")
     return len(parts) == 4 and all(
         part.isascii() and part.isdigit() and len(part) <= 3 and int(part) <= 255 for part in parts

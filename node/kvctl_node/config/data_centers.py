@@ -1,19 +1,19 @@
-"""Data centers: how many copies of a key each of them holds, and what it takes to agree.
+"""Per-data-center replication factors and consistency levels.
 
-A cluster names its data centers, or has one without a name. With names, each center has an N of its
-own, and every partition has N owners in each. All of them together are the partition's row, and the
-cluster's N counts them all. In a center a majority of its own owners makes a quorum.
+A cluster has either several named data centers or a single unnamed one. Each named data center has
+its own replication factor, and every token range has that many replicas there. The cluster's N is
+the total across all data centers. A quorum within a data center is a majority of its replicas.
 
-A request says by its level in which centers it needs one:
+A request's consistency level determines where it needs a quorum:
 
     level    a write waits for                   a read waits for
-    local    a majority in the client's center   a majority in the client's center
-    quorum   W of all owners, wherever           R of all owners, wherever
-    each     a majority in every center          a majority in the client's center
+    local    a majority in the client's DC       a majority in the client's DC
+    quorum   W of all replicas, in any DC        R of all replicas, in any DC
+    each     a majority in every DC              a majority in the client's DC
 
-Reads of `quorum` see writes of `quorum`, and those of `each` see writes of `each`, from everywhere.
-`local` sees what was written in its own center. Every write goes to all centers in the end,
-whatever it waits for.
+In any data center, `quorum` reads see `quorum` writes, and `each` reads see `each` writes. `local`
+reads see the writes made in their own data center. Every write eventually reaches all data centers,
+regardless of its level.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from kvctl_node.errors import ConfigError, InvalidRequestError
 
 CENTER_PATTERN = re.compile(r"[a-z][a-z0-9-]{0,31}\Z")
 SMALL_N_MAX = 3
-"""A center whose N nobody chose has as many copies as it has nodes, up to this."""
+"""A data center's replication factor defaults to its number of nodes, up to this limit."""
 
 
 class Level(IntEnum):
-    """In which data centers a request needs a quorum.
+    """The consistency level, which selects the data centers in which a request needs a quorum.
 
-    It travels in the place of a number of replicas, and is below 0 to be told from one.
+    On the wire it replaces R or W, so the values are negative to distinguish them from counts.
     """
 
     LOCAL = -1
@@ -42,7 +42,7 @@ class Level(IntEnum):
 
     @classmethod
     def parse(cls, text: str) -> Level:
-        """`local`, `quorum` or `each`; raises `ConfigError` on anything else."""
+        """Parse `local`, `quorum` or `each`. Raises `ConfigError` for any other value."""
         if text not in LEVELS:
             raise ConfigError(
                 f"consistency level must be {', '.join(LEVELS[:-1])} or {LEVELS[-1]}, not {text!r}"
@@ -54,17 +54,17 @@ LEVELS = tuple(level.name.lower() for level in Level)
 
 
 def majority(n: int) -> int:
-    """The fewest of `n` that any other so many have a member in common with."""
+    """Return the smallest quorum size for which any two quorums of `n` members overlap."""
     return n // 2 + 1
 
 
 def usual_replicas(centers: Sequence[str]) -> dict[str, int]:
-    """Copies in each data center where nobody chose them; `centers` has one entry a node."""
+    """Return each data center's default replication factor, given every node's data center."""
     return {name: min(SMALL_N_MAX, count) for name, count in Counter(centers).items()}
 
 
 def no_such_center(name: str, centers: Collection[str]) -> InvalidRequestError:
-    """The error for a data center that somebody named, and that is none of `centers`."""
+    """Return the error for a data center name that is not in `known_dcs`."""
     return InvalidRequestError(
         f"unknown data center {name!r}",
         hint=f"use one of: {', '.join(centers)}"
@@ -74,41 +74,42 @@ def no_such_center(name: str, centers: Collection[str]) -> InvalidRequestError:
 
 
 def check_centers(centers: Sequence[str], replicas: Mapping[str, int], *, n: int) -> None:
-    """Raises `ConfigError` if the data centers of the nodes do not fit what is wanted of them.
+    """Raise `ConfigError` if the nodes' data centers do not match the replication factors.
 
-    `centers`: of each node, "" for none. `n`: the cluster's N.
+    `node_dcs` has the data center of each node, or "" for a node without one. `n` is the cluster's
+    total replication factor.
     """
-    named = Counter(centers)
-    if not (replicas or any(named)):
+    node_counts = Counter(centers)
+    if not (replicas or any(node_counts)):
         return
-    if "" in named:
+    if "" in node_counts:
         raise ConfigError(
             "only some of the nodes are assigned to a data center",
             hint='set a data center on every node, for example dc = "a"',
         )
-    for name in (*named, *replicas):
+    for name in (*node_counts, *replicas):
         if not CENTER_PATTERN.match(name):
             raise ConfigError(
                 f"invalid data center name {name!r}",
                 hint="use up to 32 lower-case letters, digits or dashes, starting with a letter",
             )
-    if len(named) < 2:
+    if len(node_counts) < 2:
         raise ConfigError(
-            f"only one data center is defined: {next(iter(named))}",
+            f"only one data center is defined: {next(iter(node_counts))}",
             hint="define at least two data centers, or none",
         )
-    if replicas.keys() != named.keys():
-        odd = sorted(replicas.keys() ^ named.keys())
+    if replicas.keys() != node_counts.keys():
+        mismatched = sorted(replicas.keys() ^ node_counts.keys())
         raise ConfigError(
-            f"the data centers of the nodes ({', '.join(sorted(named))}) do not match those in "
-            f"[replicas] ({', '.join(sorted(replicas)) or 'none'})",
-            hint=f"define both nodes and a replication factor for {', '.join(odd)}",
+            f"the data centers of the nodes ({', '.join(sorted(node_counts))}) do not match those "
+            f"in [replicas] ({', '.join(sorted(replicas)) or 'none'})",
+            hint=f"define both nodes and a replication factor for {', '.join(mismatched)}",
         )
     for name, count in replicas.items():
-        if not 1 <= count <= named[name]:
+        if not 1 <= count <= node_counts[name]:
             raise ConfigError(
                 f"the replication factor of data center {name} must be between 1 and its number "
-                f"of nodes ({named[name]}), not {count}"
+                f"of nodes ({node_counts[name]}), not {count}"
             )
     if sum(replicas.values()) != n:
         raise ConfigError(

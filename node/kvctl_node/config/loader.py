@@ -1,4 +1,4 @@
-"""Reading and writing the configuration of a cluster: TOML from people, JSON in `cluster.json`."""
+"""Reading and writing the cluster configuration, as user-written TOML or as `cluster.json`."""
 
 from __future__ import annotations
 
@@ -13,11 +13,15 @@ from kvctl_node.config.suggestions import hint_for_name, plain_reason
 from kvctl_node.errors import ConfigError
 
 _JSON_DECODER = msgspec.json.Decoder(ClusterConfig)
-"""Made with the module: two threads that made the first one at once would crash in msgspec."""
+"""Created on import, because msgspec crashes if two threads create the first decoder concurrently.
+"""
 
 
 def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
-    """Decode and validate a TOML or JSON document; `source` names it in errors (`ConfigError`)."""
+    """Decode and validate a TOML or JSON configuration.
+
+    Raises `ConfigError`, whose message identifies the input as `source`.
+    """
     try:
         if toml:
             config = _completed(read_toml(text, ClusterConfig))
@@ -42,11 +46,11 @@ def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
 
 
 def _completed(config: ClusterConfig) -> ClusterConfig:
-    """With what follows from the data centers, where a person left it out."""
-    centers = [spec.dc for spec in config.nodes]
-    if not any(centers):
+    """Derive the replication factors and quorums from the data centers, unless they are set."""
+    node_dcs = [spec.dc for spec in config.nodes]
+    if not any(node_dcs):
         return config
-    replicas, quorum = config.replicas or usual_replicas(centers), config.quorum
+    replicas, quorum = config.replicas or usual_replicas(node_dcs), config.quorum
     if (quorum.n, quorum.r, quorum.w) == (3, 2, 2):
         n = sum(replicas.values())
         quorum = QuorumConfig(n, majority(n), majority(n), quorum.mode)
@@ -63,5 +67,5 @@ def load_config(path: Path) -> ClusterConfig:
 
 
 def encode_config(config: ClusterConfig) -> bytes:
-    """The JSON document that `load_config` reads back."""
+    """Encode a configuration as JSON that `load_config` can read."""
     return msgspec.json.format(msgspec.json.encode(config), indent=2)

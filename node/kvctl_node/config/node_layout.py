@@ -1,19 +1,19 @@
-"""What lies in a node's directory, and how a node says why it ended: the node and kvctl share this.
+"""The layout of a node's directory and the node's exit codes, shared by the node and kvctl.
 
     CLUSTER_DIR/nodes/n1/
         data.sqlite     commit log, manifest, hints, metadata (`kvctl_node.storage`)
-        sstables/       immutable tables
-        disk.mark       the last turn committed: a copy of the directory is known by it
+        sstables/       immutable SSTables
+        disk.mark       the last committed turn; detects a copied or restored directory
         lock            held while a process uses the directory
-        node.log        for people; rotated, so `node.log.1` may lie beside it
-        events.jsonl    for programs; rotated, too
-        traces.jsonl    spans of some requests, if they are wanted; rotated, too
-        faults.json     injected faults in force, written by the node and by kvctl
-        stderr.log      standard error of the process, opened by whoever starts it
-        exit.json       the exit record of a node that ended because of an error
-        exit.room       room for the next exit record, since a full disk has no other
+        node.log        human-readable log; rotated to `node.log.1` and so on
+        events.jsonl    structured events; rotated
+        traces.jsonl    spans of sampled requests, if tracing is enabled; rotated
+        faults.json     active injected faults, written by the node and by kvctl
+        stderr.log      the process's standard error, opened by the process that starts it
+        exit.json       why the node exited, if it failed
+        exit.room       space reserved for `exit.json`, in case the disk is full
 
-The names are fixed: a node finds the directory that another version left.
+These names must not change, because a node has to open directories written by other releases.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ import msgspec
 from kvctl_node.config.parsing import UNREADABLE
 
 NODES_FOLDER = "nodes"
-"""In a cluster's directory; holds one directory per node."""
+"""Subdirectory of the cluster directory that holds one directory per node."""
 DATABASE_FILE = "data.sqlite"
-"""Its presence in a node's directory means that there is data."""
+"""The node's database. A node directory holds data if and only if this file exists."""
 LOG_FILE = "node.log"
 EVENT_FILE = "events.jsonl"
 TRACE_FILE = "traces.jsonl"
@@ -36,20 +36,20 @@ STDERR_FILE = "stderr.log"
 EXIT_FILE = "exit.json"
 EXIT_ROOM_FILE = "exit.room"
 KEPT_BY_WIPE = (LOG_FILE, EVENT_FILE, TRACE_FILE, STDERR_FILE, FAULTS_FILE)
-"""Prefixes of files that record the past of the node or the network, and hold no data."""
+"""Name prefixes of the log and fault files, which hold no data and survive a wipe."""
 
-# Exit codes of a node's process. All but the first are those of sysexits.h.
+# Exit codes of the node process. All except the first come from sysexits.h.
 EXIT_CONFIG = 2
 EXIT_BUG = 70
 EXIT_OPEN_FILES = 71
-"""The system allows too few open files."""
+"""The limit on open files is too low."""
 EXIT_DATA_DIRECTORY = 73
 EXIT_STORAGE = 74
 EXIT_PORT_TAKEN = 75
 
 
 class ExitRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """Why a node ended, as kept in `exit.json`."""
+    """The reason why a node exited, as stored in `exit.json`."""
 
     code: int
     """The exit code of the process."""
@@ -58,20 +58,22 @@ class ExitRecord(msgspec.Struct, frozen=True, kw_only=True):
     message: str = ""
     hint: str = ""
     at_ms: int = 0
-    """Wall-clock time."""
+    """Wall-clock time of the exit."""
     nonce: str = ""
-    """Names the process. A second one, started on a directory in use, leaves a record, too."""
+    """Identifies the process, because a second process that fails to lock the directory also writes
+    an exit record.
+    """
 
 
 def node_home(cluster_directory: Path, name: str) -> Path:
-    """The directory of one node."""
+    """Return the directory of the named node."""
     return cluster_directory / NODES_FOLDER / name
 
 
 def read_exit_record(home: Path, nonce: str = "") -> ExitRecord | None:
-    """The exit record of a node; None if there is none, or it is damaged.
+    """Return a node's exit record, or None if it is missing or corrupt.
 
-    With a `nonce`, only the record of that process counts.
+    If `nonce` is given, a record from any other process is ignored.
     """
     try:
         record = msgspec.json.decode((home / EXIT_FILE).read_bytes(), type=ExitRecord)

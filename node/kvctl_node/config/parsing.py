@@ -1,19 +1,19 @@
-"""Documents that people and other programs wrote: JSON and TOML, and what can be wrong with them.
+"""Lenient decoding of JSON and TOML written by users or other programs.
 
-People's editors, spreadsheets and scripts write the same content in many ways. What can only mean
-one thing is read: other encodings of Unicode, any ends of lines, commas after the last element, NaN
-where there is no value, and whole numbers written as `3.0` or `"3"`.
+Editors, spreadsheets and scripts write the same content in many ways. Unambiguous variations are
+accepted: other Unicode encodings, any line endings, trailing commas, NaN for a missing value, and
+integers written as `3.0` or `"3"`.
 
-So read a document by `read_json` or `read_toml`, and catch `UNREADABLE`: everything they raise on
-broken syntax, a wrong shape, bytes that are no text, and nesting too deep. `why_unreadable` puts
-each of them into words, and `unknown_names` says what a name with a typo was meant to be.
+Call `read_json` or `read_toml` and catch `DECODE_ERRORS`, which covers bad syntax, a wrong
+structure, binary input and excessive nesting. `describe_decode_error` turns any of these errors
+into a message, and `suggestions` proposes corrections for misspelled names.
 
     try:
         document = read_json(data, decoder)
-    except UNREADABLE as error:
-        raise ConfigError(f"{path} is no document: {why_unreadable(error, data)}.") from error
+    except DECODE_ERRORS as error:
+        raise ConfigError(f"cannot parse {path}: {describe_decode_error(error, data)}") from error
 
-A stream of many documents is `kvctl.text.json_stream`.
+To read a stream of documents, use `kvctl.text.json_stream`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 
 class ForeignEncodingError(ValueError):
-    """The bytes are not text: `encoding` says what they are."""
+    """The input is not text. `encoding` describes its format, such as "compressed with gzip"."""
 
     def __init__(self, encoding: str) -> None:
         super().__init__(f"the input is {encoding}, not plain text")
@@ -36,11 +36,11 @@ class ForeignEncodingError(ValueError):
 
 
 UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError, ForeignEncodingError)
-"""What `plain_text` and the decoders of msgspec raise on bytes they cannot read."""
+"""Errors that `normalize_text` and the msgspec decoders raise for unreadable input."""
 
 BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 _STARTS = (
-    # UTF-32 first: its mark begins with that of UTF-16.
+    # UTF-32 comes first because its byte order mark starts with that of UTF-16.
     (b"\xff\xfe\0\0", "UTF-32"),
     (b"\0\0\xfe\xff", "UTF-32"),
     (b"\xff\xfe", "UTF-16"),
@@ -52,7 +52,7 @@ _STARTS = (
     (b"PK\x03\x04", "a zip archive"),
 )
 _ZEROS = {(1, 2, 3): "UTF-32LE", (0, 1, 2): "UTF-32BE", (1, 3): "UTF-16LE", (0, 2): "UTF-16BE"}
-"""Which of the first four bytes are zero, where two characters of ASCII begin the text."""
+"""Encodings by the positions of zeros in the first four bytes of text that starts with ASCII."""
 _NOT_JSON = re.compile(rb'("[^"\\]*(?:\\.[^"\\]*)*")|,(?=\s*[}\]])|\bNaN\b', re.DOTALL)
 _LINE = re.compile(r"\(at line (\d+), column \d+\)$")
 _LOOKALIKES = {"\u00a0": "a non-breaking space"} | dict.fromkeys("“”„‘’«»", "a typographic quote")
@@ -61,19 +61,23 @@ _ESCAPE = re.compile(rb"\\(?:u([0-9a-fA-F]{4})|.)", re.DOTALL)
 
 
 def foreign_encoding(start: bytes) -> str:
-    """What bytes that begin so are: `UTF-16`, `UTF-16LE`, `compressed with gzip`; "" for UTF-8.
+    """Identify a format from its first bytes, such as "UTF-16" or "compressed with gzip".
 
-    UTF-16 without a mark, hence named with its order, gives itself away by ASCII's zero bytes.
+    Returns "" for UTF-8. UTF-16 and UTF-32 without a byte order mark are recognized by the zero
+    bytes in ASCII characters, and their names include the byte order, as in "UTF-16LE".
     """
-    for mark, name in _STARTS:
-        if start.startswith(mark):
+    for signature, name in _STARTS:
+        if start.startswith(signature):
             return name
-    zeros = tuple(at for at, byte in enumerate(start[:4]) if byte == 0)
+    zeros = tuple(index for index, byte in enumerate(start[:4]) if byte == 0)
     return _ZEROS.get(zeros, "")
 
 
 def unicode_encoding(start: bytes) -> str:
-    """The encoding of text that begins so, "" for UTF-8. Raises `ForeignEncodingError`."""
+    """Return the Unicode encoding indicated by the first bytes, or "" for UTF-8.
+
+    Raises `ForeignEncodingError` if the input is compressed or is an archive.
+    """
     encoding = foreign_encoding(start)
     if encoding and not encoding.startswith("UTF"):
         raise ForeignEncodingError(encoding)
@@ -81,9 +85,9 @@ def unicode_encoding(start: bytes) -> str:
 
 
 def plain_text(data: bytes) -> bytes:
-    """The text in UTF-8, without a byte order mark, and with ends of lines that TOML knows.
+    """Convert text to UTF-8, with no byte order mark and with line endings that TOML accepts.
 
-    Raises `ForeignEncodingError` and `UnicodeDecodeError`.
+    Raises `ForeignEncodingError` or `UnicodeDecodeError`.
     """
     encoding = unicode_encoding(data[:8])
     if encoding:
@@ -94,12 +98,12 @@ def plain_text(data: bytes) -> bytes:
 
 
 def mended_json(text: bytes) -> bytes:
-    """JSON without commas before a closing bracket, and with null for Python's NaN: no value."""
+    """Remove trailing commas from JSON text, and replace Python's NaN with null."""
     return _NOT_JSON.sub(lambda match: match[1] or (b"null" if match[0] == b"NaN" else b""), text)
 
 
 def read_json(data: bytes, decoder: msgspec.json.Decoder[T]) -> T:
-    """The document that this decoder makes of JSON. Raises one of `UNREADABLE`."""
+    """Decode JSON, falling back to lenient parsing. Raises one of `DECODE_ERRORS`."""
     text = plain_text(data)
     try:
         return decoder.decode(text)
@@ -109,7 +113,7 @@ def read_json(data: bytes, decoder: msgspec.json.Decoder[T]) -> T:
 
 
 def read_toml(data: bytes, type: type[T]) -> T:
-    """A document of this type in TOML. Raises one of `UNREADABLE`."""
+    """Decode TOML as `type`, falling back to lenient parsing. Raises one of `DECODE_ERRORS`."""
     text = plain_text(data)
     try:
         return msgspec.toml.decode(text, type=type)
@@ -118,7 +122,7 @@ def read_toml(data: bytes, type: type[T]) -> T:
 
 
 def _second_try(read: Callable[[], T], error: msgspec.DecodeError) -> T:
-    """What can be read after all. Raises the first error, which is about what was written."""
+    """Return `read()`. If that fails too, raise `error`, which describes the original input."""
     try:
         return read()
     except msgspec.DecodeError:
@@ -126,7 +130,7 @@ def _second_try(read: Callable[[], T], error: msgspec.DecodeError) -> T:
 
 
 def why_unreadable(error: BaseException, data: bytes) -> str:
-    """A clause for people: what is wrong with the data a decoder raised `error` about."""
+    """Return a human-readable clause that explains why decoding `data` raised `error`."""
     if isinstance(error, RecursionError):
         return "the input is nested too deeply"
     if isinstance(error, ForeignEncodingError):
@@ -135,7 +139,7 @@ def why_unreadable(error: BaseException, data: bytes) -> str:
         return f"invalid UTF-8 (byte {error.object[error.start]:#04x})"
     try:
         data.decode()
-    except UnicodeDecodeError as wrong:  # some versions of msgspec do not say where
+    except UnicodeDecodeError as wrong:  # Some msgspec versions omit the position.
         return f"invalid UTF-8 (byte {data[wrong.start]:#04x})"
     if has_lone_surrogate(data):
         return "a string contains an unpaired Unicode surrogate"
@@ -145,11 +149,11 @@ def why_unreadable(error: BaseException, data: bytes) -> str:
 
 
 def _what_is_there(told: str, data: bytes) -> str:
-    """What the data has at the place that an error of a decoder tells, if that helps."""
-    place = _INVALID.search(told)
-    if place:
-        there = data[int(place[1]) :][:20].decode(errors="replace").splitlines()
-        return f": {there[0]!r}" if there else ""
+    """Return a suffix that shows the input at the position of a decoder error, or ""."""
+    position = _INVALID.search(told)
+    if position:
+        excerpt = data[int(position[1]) :][:20].decode(errors="replace").splitlines()
+        return f": {excerpt[0]!r}" if excerpt else ""
     line = _LINE.search(told)
     if line:
         lines = plain_text(data).decode().splitlines()
@@ -162,9 +166,9 @@ def _what_is_there(told: str, data: bytes) -> str:
 
 
 def has_lone_surrogate(data: bytes) -> bool:
-    r"""Whether JSON text escapes half of a surrogate pair: `\ud83d` without the `\ude00` after it.
+    r"""Return whether JSON text has an unpaired surrogate escape, such as `\ud83d` alone.
 
-    The decoder reports one at the end of a text as data that is cut off.
+    The decoder misreports an unpaired surrogate at the end of a string as truncated input.
     """
     high_ended_at = -1
     for escape in _ESCAPE.finditer(data):

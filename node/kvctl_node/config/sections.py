@@ -1,4 +1,4 @@
-"""The sections of the configuration, each with its defaults and what would contradict them."""
+"""The sections of the cluster configuration, with their defaults and validation rules."""
 
 from __future__ import annotations
 
@@ -9,33 +9,33 @@ import msgspec
 from kvctl_node.errors import ConfigError
 
 FRAME_BYTES_MAX = 64 * 1024 * 1024
-"""No frame is larger, whatever a cluster's `limits.frame_bytes_max` says."""
+"""Hard limit on the size of a frame, regardless of `limits.frame_bytes_max`."""
 SIDES = 16
-"""The most sides of a partition that may each fill a record, to be merged into one afterwards."""
+"""Maximum number of sides of a network partition whose full-size records can be merged later."""
 SIDES_LEAST = 3
-"""A configuration whose values leave room for fewer sides is refused."""
+"""A configuration is rejected if a frame cannot hold the merged records of this many sides."""
 
 
 class QuorumMode(IntEnum):
-    """Who may count toward W and R."""
+    """Which nodes count toward R and W."""
 
     DEFAULT = 0
-    """On a request: whatever the cluster is set to."""
+    """In a request, use the cluster's configured mode."""
     STRICT = 1
-    """Only the first N owners: a minority side answers `unavailable`."""
+    """Only the N primary replicas count, so the minority side of a partition is unavailable."""
     SLOPPY = 2
-    """The first healthy nodes clockwise; stand-ins keep hints."""
+    """The first N healthy nodes clockwise count, and fallback nodes store hints."""
 
     @classmethod
     def parse(cls, text: str) -> QuorumMode:
-        """`strict` or `sloppy`; raises `ConfigError` on anything else."""
+        """Parse `strict` or `sloppy`. Raises `ConfigError` for any other value."""
         if text not in ("strict", "sloppy"):
             raise ConfigError(f"mode must be strict or sloppy, not {text!r}")
         return cls[text.upper()]
 
 
 def _check_least(section: str, config: msgspec.Struct, least: int, *names: str) -> None:
-    """Raises `ConfigError` if one of these fields is below the least value."""
+    """Raise `ConfigError` if any of the named fields is less than `minimum`."""
     for name in names:
         if getattr(config, name) < least:
             raise ConfigError(f"{section}.{name} must be at least {least}")
@@ -55,7 +55,7 @@ class QuorumConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     only primary replicas count."""
 
     def validate(self) -> None:
-        """Raises `ConfigError` when the numbers contradict each other."""
+        """Raise `ConfigError` unless R and W are between 1 and N and the mode is valid."""
         if self.n < 1:
             raise ConfigError(f"N must be at least 1, not {self.n}")
         for letter, value in (("R", self.r), ("W", self.w)):
@@ -94,7 +94,7 @@ class StorageConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     full disk."""
 
     def validate(self) -> None:
-        """Raises `ConfigError` when a value is out of its range."""
+        """Raise `ConfigError` if a value is out of range."""
         if self.durability not in ("os", "fsync"):
             raise ConfigError(f"durability must be os or fsync, not {self.durability!r}")
         _check_least("storage", self, 4096, "memtable_bytes")
@@ -104,7 +104,7 @@ class StorageConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 RECORD_OVERHEAD_BYTES = 64 * 1024
-"""More than the clock of a record with one value takes."""
+"""Upper bound on the size of the vector clock in a record with one value."""
 
 
 class LimitsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -145,26 +145,30 @@ class LimitsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def record_bytes_max(self) -> int:
-        """A put may not make a record larger than this by leaving siblings.
+        """Maximum size to which a put may grow a record by adding siblings.
 
-        Each side of a partition may bring it up to here. What they merge to nobody can refuse.
+        Each side of a network partition can reach this limit separately. The merged record may be
+        larger, and cannot be rejected.
         """
         return max(self.frame_bytes_max // 3, self.value_bytes_max + RECORD_OVERHEAD_BYTES)
 
     @property
     def message_bytes_max(self) -> int:
-        """Largest frame accepted from a socket; larger ones close that connection.
+        """Size of the largest frame that a socket accepts. A larger frame closes the connection.
 
-        A record travels in one message, whatever the copies it was merged from came to.
+        A record is always sent in one message, even if merging has made it exceed
+        `record_bytes_max`.
         """
         merged_bytes = SIDES * self.record_bytes_max + RECORD_OVERHEAD_BYTES
         return min(max(self.frame_bytes_max, merged_bytes), FRAME_BYTES_MAX)
 
     def validate(self, quorum_n: int) -> None:
-        """Raises `ConfigError` when a limit is below what the protocol needs."""
-        told = "writes_told_per_s"
-        _check_least("limits", self, 0, told)
-        _check_least("limits", self, 1, *(one for one in self.__struct_fields__ if one != told))
+        """Raise `ConfigError` if a limit is too low or too high for the protocol to work."""
+        may_be_zero = "writes_told_per_s"
+        _check_least("limits", self, 0, may_be_zero)
+        _check_least(
+            "limits", self, 1, *(name for name in self.__struct_fields__ if name != may_be_zero)
+        )
         if self.frame_bytes_max < 2 * self.value_bytes_max:
             raise ConfigError("limits.frame_bytes_max must be at least twice value_bytes_max")
         if SIDES_LEAST * self.record_bytes_max + RECORD_OVERHEAD_BYTES > FRAME_BYTES_MAX:
@@ -174,10 +178,10 @@ class LimitsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 f"{FRAME_BYTES_MAX} bytes",
                 hint="limit values to 20 MiB and frames to 63 MiB",
             )
-        least = 2 * quorum_n + 4
-        if self.clock_entries < least:
+        minimum = 2 * quorum_n + 4
+        if self.clock_entries < minimum:
             raise ConfigError(
-                f"limits.clock_entries must be at least 2N+4 = {least}, not {self.clock_entries}",
+                f"limits.clock_entries must be at least 2N+4 = {minimum}, not {self.clock_entries}",
                 hint="increase it so that vector clock entries still in use are not pruned",
             )
 
@@ -210,11 +214,11 @@ class TimingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     the time of the majority of nodes instead."""
 
     def is_over(self, deadline_ms: int, now_ms: int) -> bool:
-        """Whether a deadline that another node set is over, even if its clock is behind."""
+        """Return whether a deadline set by another node has passed, allowing for clock skew."""
         return deadline_ms + self.clock_skew_ms < now_ms
 
     def validate(self) -> None:
-        """Raises `ConfigError` when intervals contradict each other."""
+        """Raise `ConfigError` if the intervals are out of range or inconsistent."""
         timers = ("gossip_interval_ms", "replica_timeout_ms", "retry_window_ms")
         _check_least("timing", self, 1, *timers)
         if self.link_dead_after_ms < 2 * self.gossip_interval_ms:
@@ -251,7 +255,7 @@ class RepairConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """How often a node runs tombstone garbage collection. 0 disables it."""
 
     def validate(self, timing: TimingConfig) -> None:
-        """Raises `ConfigError` when a value contradicts another."""
+        """Raise `ConfigError` if a value is out of range or inconsistent with `timing`."""
         _check_least("repair", self, 1, "keys_per_s", "bytes_per_s", "rebuild_interval_ms")
         _check_least("repair", self, 0, "compare_interval_ms", "reap_interval_ms")
         if self.recheck_pause_ms <= timing.replica_timeout_ms:
@@ -275,7 +279,7 @@ class TracingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Sampling rate: one in this many requests is traced. 0 disables tracing."""
 
     def validate(self) -> None:
-        """Raises `ConfigError` when a value is out of range."""
+        """Raise `ConfigError` if the sampling rate is negative."""
         _check_least("tracing", self, 0, "one_in")
 
 
@@ -299,16 +303,16 @@ class AutoscaleConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Whether to report scaling decisions without carrying them out."""
 
     def validate(self) -> None:
-        """Raises `ConfigError` when a value is out of range, or the marks are too close."""
+        """Raise `ConfigError` if a value is out of range or the thresholds could cause flapping."""
         _check_least("autoscale", self, 1, "min", "ops_per_s")
         _check_least("autoscale", self, 0, "disk_bytes")
         if self.max < self.min:
             raise ConfigError(f"autoscale.max must be at least min={self.min}, not {self.max}")
         if not 0 < self.low < self.high <= 100:
-            marks = f"{self.low} and {self.high}"
+            thresholds = f"{self.low} and {self.high}"
             raise ConfigError(
                 "autoscale.low and autoscale.high must be percentages with 0 < low < high <= "
-                f"100, not {marks}"
+                f"100, not {thresholds}"
             )
         if self.low * (self.min + 1) >= self.high * self.min:
             raise ConfigError(

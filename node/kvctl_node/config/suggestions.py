@@ -1,4 +1,4 @@
-"""Names that people typed and nobody knows: what was meant, on the command line and in files."""
+"""Suggestions for misspelled names on the command line and in files."""
 
 from __future__ import annotations
 
@@ -11,48 +11,48 @@ _FIELD_WORDS = (
     (re.compile(r"Object contains unknown field (`.*?`)"), r"unknown field \1"),
     (re.compile(r"Object missing required field (`.*?`)"), r"missing required field \1"),
 )
-"""What msgspec says of the names in an object → what people say."""
+"""Pairs of a msgspec error message about a field and its user-friendly replacement."""
 _UNKNOWN_FIELD = re.compile(r"unknown field `(.*?)`(?: - at `\$(.*)`)?$")
 _STEP_INTO = re.compile(r"\.(\w+)|\[")
-"""In the path of an error: the name of a field, or an element of a list."""
+"""One segment of the path in a msgspec error: a field name or a subscript."""
 _CLEARLY = 0.1
-"""A name that is so much less alike than the nearest one is not meant."""
+"""Names that score this much below the best match are not suggested."""
 
 
 def did_you_mean(wrong: str, known: Iterable[str], cutoff: float = 0.6) -> str:
     """Return a hint that suggests the closest known names, or "" if none is close."""
-    near = nearest(wrong, known, cutoff)
-    return f"did you mean {' or '.join(f'`{name}`' for name in near)}?" if near else ""
+    matches = nearest(wrong, known, cutoff)
+    return f"did you mean {' or '.join(f'`{name}`' for name in matches)}?" if matches else ""
 
 
 def nearest(wrong: str, known: Iterable[str], cutoff: float = 0.6) -> list[str]:
-    """The names that may be meant: the nearest first, and alone if it clearly is the nearest."""
-    from difflib import SequenceMatcher  # only for mistakes: it takes a while to load
+    """Return up to three similar names, best first, omitting any clearly worse than the best."""
+    from difflib import SequenceMatcher  # Slow to import, and needed only for errors.
 
-    ratios = ((SequenceMatcher(None, one, wrong).ratio(), one) for one in known)
-    alike = sorted(ratios, reverse=True)
-    return [name for ratio, name in alike[:3] if ratio >= max(cutoff, alike[0][0] - _CLEARLY)]
+    ratios = ((SequenceMatcher(None, candidate, wrong).ratio(), candidate) for candidate in known)
+    ranked = sorted(ratios, reverse=True)
+    return [name for ratio, name in ranked[:3] if ratio >= max(cutoff, ranked[0][0] - _CLEARLY)]
 
 
 def plain_reason(reason: str) -> str:
-    """What `why_unreadable` says of a file that a person wrote, without a decoder's words."""
-    for said, meant in _FIELD_WORDS:
-        reason = said.sub(meant, reason)
+    """Rewrite a message from `describe_decode_error` without msgspec's jargon."""
+    for pattern, replacement in _FIELD_WORDS:
+        reason = pattern.sub(replacement, reason)
     return reason.replace(" - at `$.", " in `").replace(" - at `$", " in `")
 
 
 def hint_for_name(error: BaseException, kind: type) -> str:
-    """What to write in place of a name that a document of this type does not have there.
+    """Return a hint for an unknown-field error from decoding a document of type `kind`.
 
-    "" if `error` is about something else.
+    Returns "" if `error` is any other kind of error.
     """
     unknown = _UNKNOWN_FIELD.search(str(error))
     if unknown is None:
         return ""
-    here = msgspec.inspect.type_info(kind)
-    for step in _STEP_INTO.finditer(unknown[2] or ""):
-        here = _inside(here, step[1])
-    names = _fields(here)
+    current_type = msgspec.inspect.type_info(kind)
+    for segment in _STEP_INTO.finditer(unknown[2] or ""):
+        current_type = _inside(current_type, segment[1])
+    names = _fields(current_type)
     for section, content in names.items():
         if unknown[1] in _fields(content):
             return f"move `{unknown[1]}` to the [{section}] section"
@@ -60,14 +60,14 @@ def hint_for_name(error: BaseException, kind: type) -> str:
 
 
 def _fields(kind: msgspec.inspect.Type) -> dict[str, msgspec.inspect.Type]:
-    """The names in an object, and what each of them holds; none in anything else."""
+    """Return a struct's field types by name, or an empty dict for any other type."""
     if not isinstance(kind, msgspec.inspect.StructType):
         return {}
     return {field.encode_name: field.type for field in kind.fields}
 
 
 def _inside(kind: msgspec.inspect.Type, field: str | None) -> msgspec.inspect.Type:
-    """What a field holds; None is any element."""
+    """Return the type of `field`, or the element type of a container if `field` is None."""
     if field is not None:
         return _fields(kind)[field]
     if isinstance(kind, msgspec.inspect.DictType):
