@@ -1,27 +1,29 @@
-"""The blocking Python client of a cluster, and the base of the command line.
+"""The blocking Python client for a kvctl cluster, which the command line also uses.
 
     with kvctl.client.connect("shop") as client:
         cart = client.get("cart:17")
         client.put("cart:17", b"...", context=cart.context)
 
-* `client`: `connect` and `Client`: one request at a time, failures as exceptions.
-* `batch`: many requests in flight, for loading, benchmarks and anything that wants throughput.
-* `scans`: paging through the ring, and `ScanGaps` for partial scans.
-* `results`: what a get and a put answer, decoded only when somebody looks.
-* `cluster_map`: who the members are and who owns what.
+Public API:
 
-Below them, in the order in which a request passes:
+* `client`: `connect` and `Client`, which sends one request at a time and raises on failure.
+* `batch`: `Batch`, which pipelines many requests for bulk loads and benchmarks.
+* `scans`: paged scans of the ring, and `ScanGaps` for partial scans.
+* `results`: `GetResult`, `PutResult` and `Version`, which are decoded lazily.
+* `topology`: `ClusterMap`, the cluster's members and their token ranges.
 
-* `request_builder`: from arguments to a request, or a refusal before anything is sent.
-* `request`: one request, and what may be concluded from its attempts.
-* `request_loop`: sends, receives, retries, gives up.
-* `routing`: which node to ask. `upkeep` keeps the map and the connections it needs.
-* `connection`: one encrypted socket to one node. `node_sockets` makes it.
+Internal modules, in the order in which a request passes through them:
 
-All of them read `client_clock`. `ownership` says what a second thread or a fork means for a client.
+* `request_builder`: validates arguments and builds the request.
+* `request`: tracks a request's attempts and derives its outcome.
+* `request_loop`: sends, receives, retries and times out.
+* `routing`: selects the coordinator. `topology_refresh` keeps its topology and connections current.
+* `connection`: manages the encrypted socket to one node, which `sockets` creates.
 
-Importing this package loads no more than a quick command needs: no process, terminal or registry
-code, no asyncio.
+`clock` supplies timestamps, and `fork_safety` handles forks and use from a second thread.
+
+To keep short commands fast, this package imports no process, terminal or registry code, and no
+asyncio.
 """
 
 from __future__ import annotations

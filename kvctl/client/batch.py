@@ -1,24 +1,9 @@
-"""Many requests in flight at once: throughput without threads.
+"""Request pipelining, which gives high throughput from a single thread.
 
-    with client.batch() as batch:
-        for key, value in records:
-            batch.put(key, value, on_done=report)      # blocks while the batch is full
-        batch.put_all(more_records)                    # the same for each, at less cost
-        batch.get_all(keys, on_done=report)
-
-Submitting queues a request and returns a `Pending`. Requests queued in one pass travel together.
-They wait for more while their node is busy with as many (`Connection.gathers`). A slot frees when a
-request is done, so a batch is a closed loop of fixed depth. `usual_in_flight` is its depth if the
-caller names none.
-
-Callbacks run between passes, in this thread. They may submit (the slot of the request that is done
-is free already) but not wait. A failure is kept in its `Pending` and counted in `failed`: nothing
-is raised on leaving the block, which waits for everything that is outstanding. An exception in the
-block ends all that at once: such a write may or may not be stored, and `failed` does not count it.
-
-With `ordered`, two requests of one key are never in flight together. The second is sent when the
-first has succeeded or failed. A put with `joins` is not sent if the first has failed: it fails,
-too. Requests of different keys overtake each other.
+A batch queues each request and returns a `Pending`. Requests for one node that are queued in the
+same turn of the request loop share a frame, and are held back for more while that node is busy
+(`Connection.should_coalesce`). A slot is freed when a request completes, so a batch is a closed
+loop of fixed depth that applies backpressure to its caller. `Batch` documents the semantics.
 """
 
 from __future__ import annotations
@@ -38,7 +23,7 @@ if TYPE_CHECKING:
 
 IN_FLIGHT_MAX = 65_536
 IN_FLIGHT_BYTES_MAX = 64 * 1024 * 1024
-"""Keys and values outstanding in one batch; large values lower the number in flight."""
+"""Limit on the keys and values outstanding in one batch. Large values reduce the batch's depth."""
 IN_FLIGHT_USUAL = 256
 IN_FLIGHT_PER_NODE = 20
 
@@ -46,16 +31,39 @@ Submitted = TypeVar("Submitted", bound=Pending)
 
 
 def usual_in_flight(nodes: int) -> int:
-    """How many requests to keep going if nobody says: 256, or 20 for each node if that is more.
+    """Return the default depth of a batch: 256, or 20 per node if that is more.
 
-    Nodes handle together what arrives together. So the cost of a request depends on how many there
-    are for each node, not on how many there are.
+    A node processes requests that arrive together as a group, so the cost of a request depends on
+    the number in flight per node, not on the total.
     """
     return max(IN_FLIGHT_USUAL, IN_FLIGHT_PER_NODE * nodes)
 
 
 class Batch:
-    """Keeps up to `in_flight` requests going. Made by `Client.batch`; belongs to its thread."""
+    """A pipeline that keeps many requests in flight. Create one with `Client.batch`.
+
+        with client.batch() as batch:
+            for key, value in records:
+                batch.put(key, value, on_done=report)   # blocks while the batch is full
+            batch.put_all(more_records)                 # the same, with less overhead
+            batch.get_all(keys, on_done=report)
+
+    Submitting a request blocks while the batch is full, either by number of requests or with 64 MiB
+    of keys and values outstanding. Requests make progress only while a call on the batch or its
+    client is blocking. Use a batch only from its client's thread.
+
+    Invalid arguments raise `InvalidRequestError` immediately. Any other failure is stored in the
+    request's `Pending.error` and counted in `failed`. Leaving the `with` block waits for all
+    outstanding requests and does not raise their errors. If the block raises an exception,
+    outstanding requests are abandoned instead: such a write may or may not be applied, and `failed`
+    does not count it.
+
+    Callbacks run in the calling thread. A callback may submit a request, because the completed
+    request's slot is already free, but it must not wait for one.
+
+    Requests can complete in any order. In an `ordered` batch, a request is not sent until the
+    previous request for the same key has succeeded or failed.
+    """
 
     def __init__(
         self,
@@ -74,9 +82,9 @@ class Batch:
                 f"in_flight must be between 1 and {IN_FLIGHT_MAX}, not {in_flight}"
             )
         self.failed = 0
-        """How many requests have failed so far."""
+        """Number of requests that have failed so far."""
         self.outstanding = 0
-        """How many are submitted and not done."""
+        """Number of requests that have been submitted and have not completed."""
         self._outstanding_bytes = 0
         self._in_flight = in_flight
         self._loop = loop
@@ -99,14 +107,31 @@ class Batch:
         timeout_s: float | None = None,
         on_done: Callable[[Pending], None] | None = None,
     ) -> PendingPut:
-        """Submit a put; blocks while the batch is full. Options as in `Client.put`.
+        """Submit a put, blocking while the batch is full.
 
-        With `joins`, in a batch that is `ordered`, it fails unsent when the request of its key that
-        it waits for has failed. Raises `InvalidRequestError` for wrong arguments; every other
-        failure is in the `Pending`.
+        Args:
+            key: The key, as text or UTF-8 bytes.
+            value: The value. Text is encoded as UTF-8.
+            w: Write quorum, as in `Client.put`.
+            mode: `"strict"` or `"sloppy"`, as in `Client.put`.
+            context: Causal context, as in `Client.put`.
+            blind: Keep all existing versions as siblings, as in `Client.put`.
+            joins: In an `ordered` batch, make this put depend on the outstanding request for
+                the same key. If that request fails, this put fails with the same error and is
+                never sent.
+            timeout_s: Timeout in seconds, including retries but not the wait for a free slot.
+                Defaults to the client's timeout.
+            on_done: Called with the request when it completes, instead of the batch's callback.
+
+        Returns:
+            The request, whose `result()` is a `PutResult`.
+
+        Raises:
+            `InvalidRequestError`: An argument is invalid or the client is closed. All other
+                failures are stored in the returned request.
         """
-        terms = self._builder.put_terms(w, mode, context, blind, timeout_s=timeout_s)
-        return self._submit(self._builder.put(key, value, terms), on_done, joins)
+        options = self._builder.put_terms(w, mode, context, blind, timeout_s=timeout_s)
+        return self._submit(self._builder.put(key, value, options), on_done, joins)
 
     def put_all(
         self,
@@ -117,15 +142,26 @@ class Batch:
         blind: bool = False,
         on_done: Callable[[Pending], None] | None = None,
     ) -> None:
-        """Submit a put for each (key, value); blocks whenever the batch is full.
+        """Submit a put for each (key, value) pair, with less overhead than calling `put`.
 
-        Does what `put` does, at less cost for each. Raises `InvalidRequestError` at the first wrong
-        pair; those before it are submitted. If a callback raises, the last pair taken from `pairs`
-        may not be submitted.
+        Blocks whenever the batch is full. To get the outcomes, use `on_done`, `completed` or
+        `failed`. If a callback raises an exception, the last pair taken from `pairs` may not have
+        been submitted.
+
+        Args:
+            pairs: The keys and values to write. The iterable is consumed lazily.
+            w: Write quorum, as in `Client.put`.
+            mode: `"strict"` or `"sloppy"`, as in `Client.put`.
+            blind: Keep all existing versions as siblings, as in `Client.put`.
+            on_done: Called with each request when it completes, instead of the batch's callback.
+
+        Raises:
+            `InvalidRequestError`: An option or a pair is invalid, or the client is closed. Any
+                earlier pairs have already been submitted.
         """
-        put, terms = self._builder.put, self._builder.put_terms(w, mode, blind=blind)
+        put, options = self._builder.put, self._builder.put_terms(w, mode, blind=blind)
         for key, value in pairs:
-            self._submit(put(key, value, terms), on_done)
+            self._submit(put(key, value, options), on_done)
 
     def delete(
         self,
@@ -139,9 +175,27 @@ class Batch:
         timeout_s: float | None = None,
         on_done: Callable[[Pending], None] | None = None,
     ) -> PendingPut:
-        """Submit a delete; otherwise as `put`."""
-        terms = self._builder.put_terms(w, mode, context, blind, timeout_s=timeout_s)
-        return self._submit(self._builder.delete(key, terms), on_done, joins)
+        """Submit a delete, blocking while the batch is full.
+
+        Args:
+            key: The key, as text or UTF-8 bytes.
+            context: Causal context, as in `Client.delete`.
+            blind: Add the tombstone as a sibling, as in `Client.delete`.
+            w: Write quorum, as in `Client.delete`.
+            mode: `"strict"` or `"sloppy"`, as in `Client.delete`.
+            joins: Make this delete depend on the previous request for the key, as in `put`.
+            timeout_s: Timeout in seconds, as in `put`.
+            on_done: Called with the request when it completes, instead of the batch's callback.
+
+        Returns:
+            The request, whose `result()` is a `PutResult`.
+
+        Raises:
+            `InvalidRequestError`: An argument is invalid or the client is closed. All other
+                failures are stored in the returned request.
+        """
+        options = self._builder.put_terms(w, mode, context, blind, timeout_s=timeout_s)
+        return self._submit(self._builder.delete(key, options), on_done, joins)
 
     def restore(
         self,
@@ -151,9 +205,20 @@ class Batch:
         context: str,
         on_done: Callable[[Pending], None] | None = None,
     ) -> None:
-        """Submit what a backup had of a key, in the place of all that `context` has seen.
+        """Submit a write that restores a key's versions from a backup.
 
-        Otherwise as `put`.
+        Blocks while the batch is full. To get the outcome, use `on_done`, `completed` or `failed`.
+
+        Args:
+            key: The key to restore.
+            kept: The key's siblings and vector clock, as stored in the backup.
+            context: Causal context from a read of the key. The restored versions replace the
+                versions that it covers.
+            on_done: Called with the request when it completes, instead of the batch's callback.
+
+        Raises:
+            `InvalidRequestError`: The key or context is invalid, the siblings exceed the
+                cluster's limits, or the client is closed.
         """
         self._submit(self._builder.restore(key, kept, context), on_done)
 
@@ -169,10 +234,28 @@ class Batch:
         timeout_s: float | None = None,
         on_done: Callable[[Pending], None] | None = None,
     ) -> PendingGet:
-        """Submit a get; otherwise as `put`. Options as in `Client.get`. `lists`: it belongs to a
-        listing of many keys, and says when each version was written."""
-        terms = self._builder.get_terms(r, mode, repair, via, timeout_s, lists=lists)
-        return self._submit(self._builder.get(key, terms), on_done)
+        """Submit a get, blocking while the batch is full.
+
+        Args:
+            key: The key, as text or UTF-8 bytes.
+            r: Read quorum, as in `Client.get`.
+            mode: `"strict"` or `"sloppy"`, as in `Client.get`.
+            repair: `"async"` or `"blocking"` read repair, as in `Client.get`.
+            lists: Mark the read as part of a multi-key listing. Nodes do not count it as a
+                separate operation, and the result includes `GetResult.written_ms`.
+            via: Name of the node that must coordinate the read.
+            timeout_s: Timeout in seconds, as in `put`.
+            on_done: Called with the request when it completes, instead of the batch's callback.
+
+        Returns:
+            The request, whose `result()` is a `GetResult`.
+
+        Raises:
+            `InvalidRequestError`: An argument is invalid or the client is closed. All other
+                failures, including an unknown `via` node, are stored in the returned request.
+        """
+        options = self._builder.get_terms(r, mode, repair, via, timeout_s, lists=lists)
+        return self._submit(self._builder.get(key, options), on_done)
 
     def scan(
         self,
@@ -182,7 +265,21 @@ class Batch:
         limit: int,
         on_done: Callable[[Pending], None] | None = None,
     ) -> PendingPage:
-        """Submit one page of a scan for keys, from a place on."""
+        """Submit a request for one page of a keys-only scan, blocking while the batch is full.
+
+        Args:
+            place: Where the page starts: `(0, b"")` for the first page, and the previous page's
+                `following` after that.
+            prefix: Return only keys that start with these bytes.
+            limit: Maximum number of keys in the page.
+            on_done: Called with the request when it completes, instead of the batch's callback.
+
+        Returns:
+            The request, whose `result()` is a `Page`.
+
+        Raises:
+            `InvalidRequestError`: The client is closed.
+        """
         return self._submit(self._builder.page(place, prefix, limit=limit), on_done)
 
     def get_all(
@@ -194,20 +291,45 @@ class Batch:
         repair: str = "async",
         on_done: Callable[[Pending], None] | None = None,
     ) -> None:
-        """Submit a get for each key, at less cost than `get`."""
-        get, terms = self._builder.get, self._builder.get_terms(r, mode, repair)
+        """Submit a get for each key, with less overhead than calling `get`.
+
+        Blocks whenever the batch is full. To get the results, use `on_done` or `completed`.
+
+        Args:
+            keys: The keys to read. The iterable is consumed lazily.
+            r: Read quorum, as in `Client.get`.
+            mode: `"strict"` or `"sloppy"`, as in `Client.get`.
+            repair: `"async"` or `"blocking"` read repair, as in `Client.get`.
+            on_done: Called with each request when it completes, instead of the batch's callback.
+
+        Raises:
+            `InvalidRequestError`: An option or a key is invalid, or the client is closed. Any
+                earlier keys have already been submitted.
+        """
+        get, options = self._builder.get, self._builder.get_terms(r, mode, repair)
         for key in keys:
-            self._submit(get(key, terms), on_done)
+            self._submit(get(key, options), on_done)
 
     @property
     def room(self) -> int:
-        """How many more requests can be submitted without blocking, large values apart."""
+        """Number of free slots. Submitting a large value can still block on the size limit."""
         return self._in_flight - self.outstanding
 
     def check(
         self, key: str | bytes, value: str | bytes | None, *, context: str | None = None
     ) -> None:
-        """Raise what `put` would raise about its arguments, and submit nothing."""
+        """Validate the arguments of a put or delete without submitting it.
+
+        Args:
+            key: The key to validate.
+            value: The value to validate, or None for a delete.
+            context: The causal context to validate, if any.
+
+        Raises:
+            `TooLargeError`: The key or value exceeds the cluster's limit.
+            `WrongContextError`: The context is corrupt or belongs to another key or cluster.
+            `InvalidRequestError`: An argument is invalid for another reason.
+        """
         key = self._builder.key_bytes(key)
         if context is not None:
             self._builder.token(key, context)
@@ -215,26 +337,51 @@ class Batch:
             self._builder.value_bytes(value)
 
     def check_siblings(self, values: Sequence[bytes | None]) -> None:
-        """Raise what a node would raise if a key had these siblings."""
+        """Check that a key could hold these siblings, without submitting anything.
+
+        Args:
+            values: The value of each sibling, or None for a tombstone.
+
+        Raises:
+            `TooLargeError`: The siblings exceed the cluster's limit on their number or size.
+        """
         self._builder.check_siblings(values)
 
     def turn(self, descriptor: int) -> None:
-        """One pass: send, take in answers, call back.
+        """Run one turn of the request loop: send requests, read responses and run callbacks.
 
-        It waits for an answer, for something to read from `descriptor`, or 50 ms at most.
+        Use this to drive a batch from your own I/O loop. The call returns when a response arrives,
+        when `descriptor` becomes readable, or after about 50 ms.
+
+        Args:
+            descriptor: A file descriptor that ends the wait when it is readable. It remains
+                registered with the client after the call.
+
+        Raises:
+            `InvalidRequestError`: The client is closed, or the call was made from a callback
+                or while another thread is using the client.
         """
         self._loop.wake_on(descriptor)
         self._loop.turn()
 
     def wait(self) -> None:
-        """Block until nothing is outstanding."""
+        """Block until every submitted request has completed. Request errors are not raised.
+
+        Raises:
+            `InvalidRequestError`: Requests are outstanding, and the client is closed or the
+                call was made from a callback or while another thread is using the client.
+        """
         while self.outstanding:
             self._loop.turn()
 
     def completed(self) -> Iterator[Pending]:
-        """Requests in the order in which they finished, until none is outstanding; blocking.
+        """Yield requests as they complete, blocking until none is outstanding.
 
-        Only for a batch made with `collect=True`, which keeps finished requests for it.
+        Yields:
+            Each completed request once, in order of completion, whether or not it succeeded.
+
+        Raises:
+            `InvalidRequestError`: The batch was not created with `collect=True`.
         """
         if self._completed is None:
             raise InvalidRequestError(
@@ -265,7 +412,7 @@ class Batch:
         on_done: Callable[[Pending], None] | None,
         joins: bool = False,
     ) -> Submitted:
-        """Send it in the next pass, or when there is room for it. HOT PATH."""
+        """Queue a request for the next turn, first waiting for a free slot. HOT PATH."""
         size = pending.content_bytes
         if (
             not 0 < self.outstanding < self._in_flight
@@ -279,19 +426,19 @@ class Batch:
         pending.on_settled = self._settle_bound
         pending.on_done = on_done if on_done is not None else self._on_done
         if self._last_of_key is not None:
-            before = self._last_of_key.get(pending.key)
+            previous = self._last_of_key.get(pending.key)
             self._last_of_key[pending.key] = pending
-            if before is not None:
-                before.next = pending
+            if previous is not None:
+                previous.next = pending
                 return pending
         self._loop.submit(pending)
         return pending
 
     def _make_room(self, size: int) -> None:
-        """Turn the loop until there is a slot, and room for `size` bytes more.
+        """Run the loop, blocking the caller, until a slot and `size` bytes are free.
 
-        A request larger than the whole allowance still goes, alone. If nothing is under way, the
-        loop may have stood still for hours. Then it first notices which nodes were restarted.
+        A request that exceeds the byte limit is sent alone. If nothing is outstanding, the loop may
+        have been idle for hours, so it first checks for nodes that have restarted.
         """
         if not self.outstanding:
             self._loop.catch_up()
@@ -301,6 +448,7 @@ class Batch:
             self._loop.turn()
 
     def _settle(self, pending: Pending) -> None:
+        """Free a completed request's slot, and release the next request for the same key."""
         self.outstanding -= 1
         self._outstanding_bytes -= pending.content_bytes
         if pending.error is not None:
@@ -309,13 +457,13 @@ class Batch:
             self._completed.append(pending)
         if self._last_of_key is None:
             return
-        following = pending.next
-        if following is not None:
+        successor = pending.next
+        if successor is not None:
             pending.next = None
-            following.restart_clock()
-            if pending.error is not None and following.joins:
-                self._loop.refuse(following, pending.error)
+            successor.restart_clock()
+            if pending.error is not None and successor.joins:
+                self._loop.refuse(successor, pending.error)
             else:
-                self._loop.submit(following)
+                self._loop.submit(successor)
         else:
             del self._last_of_key[pending.key]

@@ -1,15 +1,11 @@
-"""The client: one request at a time, blocking, failures as exceptions.
+"""The blocking client, which sends one request at a time and raises an exception on failure.
 
-What a caller may conclude from an exception is its type (`kvctl_node.errors`): `UnavailableError`
-and `InvalidRequestError` (and their kin): definitely not applied; `IndeterminateError`: may have
-been applied, now or later; `ClusterUnreachableError`: no node could be asked.
+Retries happen in `request_loop`, within the timeout and under a single request ID, so a put that
+succeeds is applied exactly once however many attempts it takes. `request` has the rules for
+deriving a request's outcome from its attempts.
 
-Retries happen below, within the timeout and under one request identity, so a put that succeeds was
-applied once however many attempts it took. See `request` for the rules.
-
-A client belongs to one thread: it has no lock, and its sockets live where they are used. In a
-forked process it connects again. It reads `cluster.json` and the keys of its cluster, and opens its
-first socket with its first request.
+A client reads its cluster's `cluster.json` and CURVE keys, and opens its first socket on its first
+request. It has no lock, and its sockets must stay in the thread that uses them.
 """
 
 from __future__ import annotations
@@ -47,7 +43,7 @@ from kvctl_node.runtime.fd_limits import allow_open_files, client_files
 DEFAULT_TIMEOUT_S = 5.0
 SCAN_PAGE_KEYS = 500
 _REQUESTS_WITHOUT_MAP = 3
-"""From this many requests on a client is no one-shot, and a map pays."""
+"""A client that sends this many requests is long-lived enough to benefit from the topology."""
 
 Options = ParamSpec("Options")
 Asked = TypeVar("Asked", bound=Pending)
@@ -62,14 +58,30 @@ def connect(
     level: str | None = None,
     remember: int = 0,
 ) -> Client:
-    """A client of a cluster on this machine; opens no socket yet.
+    """Create a client for a cluster on this host. No connection is made until the first request.
 
-    `cluster`: its name; None means `KVCTL_CLUSTER`, else the only one. `home`: where clusters are
-    kept, by default `$KVCTL_HOME` or the platform's state directory. `timeout_s`: the budget of a
-    request, retries included. `dc`: the data center that the client is in, whose nodes it prefers
-    (default: the first). `level`: `local`, `quorum` or `each`, for requests that name none.
-    `remember`: how many requests `Client.remembered` keeps. Raises `ClusterNotFoundError`,
-    `ConfigError` or `InvalidRequestError`.
+    Args:
+        cluster: The cluster's name. Defaults to `$KVCTL_CLUSTER`, then to the only existing
+            cluster, then to the cluster named `default`.
+        home: The directory that holds the clusters. Defaults to `$KVCTL_HOME`, then to the
+            platform's state directory.
+        timeout_s: Default timeout of a request in seconds, including retries. Must be between
+            1 millisecond and 1 day.
+        dc: The client's data center, whose nodes it prefers. Defaults to the first one.
+        level: Default consistency level: `"local"`, `"quorum"` or `"each"`. Defaults to the
+            cluster's setting, and has no effect in a single-data-center cluster.
+        remember: Number of recent requests to keep in `Client.remembered`.
+
+    Returns:
+        A `Client`. Close it, or use it as a context manager.
+
+    Raises:
+        `ClusterNotFoundError`: The cluster does not exist, or no cluster was named and the choice
+            is ambiguous.
+        `ConfigError`: The cluster's name, configuration or client key is invalid or unreadable.
+        `InvalidRequestError`: `timeout_s`, `dc` or `level` is invalid.
+        `OpenFilesError`: The limit on open files is too low to connect to every node.
+        `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
     directory, config = open_cluster(cluster, home)
     client = Client(config, directory.keys, timeout_s=timeout_s, dc=dc, level=level)
@@ -78,7 +90,23 @@ def connect(
 
 
 class Client:
-    """A blocking client; a context manager; not thread-safe."""
+    """A blocking client for one cluster. Create one with `connect`.
+
+        with kvctl.connect("shop") as client:
+            cart = client.get("cart:17")
+            client.put("cart:17", b"...", context=cart.context)
+
+    The client routes each request to a suitable node and retries on other nodes until the timeout.
+    Retries are idempotent: a put that succeeds is applied exactly once.
+
+    The type of an exception tells you the outcome of a write. After `IndeterminateError`, the write
+    may have been applied, or may be applied later. After `UnavailableError`,
+    `ClusterUnreachableError` or `InvalidRequestError`, it was not applied and never will be.
+
+    A client is not thread-safe, so create one per thread. It reconnects automatically in a forked
+    child process. Sending a request raises `InvalidRequestError` if the client is closed or another
+    thread is using it.
+    """
 
     def __init__(
         self,
@@ -89,8 +117,20 @@ class Client:
         dc: str | None = None,
         level: str | None = None,
     ) -> None:
-        """`keys_dir` holds `client.key` and the nodes' public keys. Raises `ConfigError`,
-        `OpenFilesError`."""
+        """Create a client from a loaded configuration. Most programs call `connect` instead.
+
+        Args:
+            config: The cluster's configuration.
+            keys_dir: The directory that holds `client.key` and the nodes' public keys.
+            timeout_s: Default timeout of a request in seconds, as in `connect`.
+            dc: The client's data center, as in `connect`.
+            level: Default consistency level, as in `connect`.
+
+        Raises:
+            `ConfigError`: The client key is missing, corrupt or accessible to other users.
+            `InvalidRequestError`: `timeout_s`, `dc` or `level` is invalid.
+            `OpenFilesError`: The limit on open files is too low to connect to every node.
+        """
         allow_open_files(client_files(len(config.nodes)), f"a client for {len(config.nodes)} nodes")
         self.cluster = config.name
         """The cluster's name."""
@@ -112,16 +152,34 @@ class Client:
         explain: bool = False,
         level: str | None = None,
     ) -> GetResult:
-        """All current versions of a key, from at least `r` replicas.
+        """Read all current versions of a key.
 
-        `mode`: strict or sloppy; `repair`: `blocking` mends replicas that differ before it answers,
-        so that reads are monotonic; `via`: ask exactly this node; `explain`: let the coordinator
-        say what each replica answered; `level`: in which data centers a quorum is needed, in the
-        place of `r`: `local`, `quorum` or `each`. Whatever is None is the cluster's default.
-        Raises `UnavailableError`, `ClusterUnreachableError` or `InvalidRequestError`.
+        Args:
+            key: The key, as text or UTF-8 bytes.
+            r: Read quorum: the number of replicas that must respond, from 1 to N. Defaults to
+                the client's consistency level if it has one, and otherwise to the cluster's
+                setting.
+            mode: `"sloppy"` counts fallback nodes toward the quorum, and `"strict"` counts only
+                primary replicas. Defaults to the cluster's setting.
+            repair: When read repair updates stale replicas. `"async"` repairs them after the
+                response. `"blocking"` repairs them first, which makes reads monotonic.
+            via: Name of the node that must coordinate the read. By default, the client chooses.
+            timeout_s: Timeout in seconds, including retries. Defaults to the client's timeout.
+            explain: Include each replica's response in `GetResult.explanation`.
+            level: Consistency level to use instead of `r`: `"local"`, `"quorum"` or `"each"`.
+
+        Returns:
+            A `GetResult`. A missing or deleted key is not an error: `found` is False.
+
+        Raises:
+            `UnavailableError`: Too few replicas responded before the timeout, or the cluster is
+                overloaded (`OverloadedError`).
+            `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
+            `InvalidRequestError`: An argument is invalid, both `r` and `level` were given, or
+                the key is too long (`TooLargeError`).
         """
-        terms = self._builder.get_terms(r, mode, repair, via, timeout_s, explain, level)
-        return self._ask(self._builder.get, key, terms).result()
+        options = self._builder.get_terms(r, mode, repair, via, timeout_s, explain, level)
+        return self._ask(self._builder.get, key, options).result()
 
     def put(
         self,
@@ -136,15 +194,42 @@ class Client:
         timeout_s: float | None = None,
         level: str | None = None,
     ) -> PutResult:
-        """Write a value and wait until `w` replicas have stored it durably, or those of `level`.
+        """Write a value, and wait until a write quorum of replicas has stored it durably.
 
-        Without more it supersedes what a read quorum holds now. With `context`, from an earlier
-        get or put of this key, it supersedes exactly what that one saw; with `blind` it supersedes
-        nothing. Raises `UnavailableError` (not applied), `IndeterminateError` (may have been
-        applied), `ClusterUnreachableError`, `InvalidRequestError` or `WrongContextError`.
+        By default, the value replaces all versions that a read quorum currently holds. For a safe
+        read-modify-write, pass `context`, which keeps concurrent writes as siblings.
+
+        Args:
+            key: The key, as text or UTF-8 bytes.
+            value: The value. Text is encoded as UTF-8.
+            w: Write quorum: the number of replicas that must acknowledge, from 1 to N. Defaults
+                to the client's consistency level if it has one, and otherwise to the cluster's
+                setting.
+            mode: `"sloppy"` counts fallback nodes toward the quorum, and `"strict"` counts only
+                primary replicas. Defaults to the cluster's setting.
+            context: Causal context from an earlier `get` or `put` of this key. The write
+                replaces only the versions that the context covers.
+            blind: Replace nothing, and keep all existing versions as siblings. Cannot be
+                combined with `context`.
+            via: Name of the node to send the write to. By default, the client chooses.
+            timeout_s: Timeout in seconds, including retries. Defaults to the client's timeout.
+            level: Consistency level to use instead of `w`: `"local"`, `"quorum"` or `"each"`.
+
+        Returns:
+            A `PutResult`, whose `context` can be passed to the next write of the key.
+
+        Raises:
+            `IndeterminateError`: The write was not confirmed. It may have been applied, or may
+                be applied later.
+            `UnavailableError`: Too few replicas were reachable, or a limit was reached
+                (`OverloadedError`). The write was not applied.
+            `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
+            `TooLargeError`: The key or value exceeds the cluster's limit.
+            `WrongContextError`: The context is corrupt or belongs to another key or cluster.
+            `InvalidRequestError`: Another argument is invalid, or two options conflict.
         """
-        terms = self._builder.put_terms(w, mode, context, blind, via, timeout_s, level)
-        return self._ask(self._builder.put, key, value, terms).result()
+        options = self._builder.put_terms(w, mode, context, blind, via, timeout_s, level)
+        return self._ask(self._builder.put, key, value, options).result()
 
     def delete(
         self,
@@ -158,9 +243,37 @@ class Client:
         timeout_s: float | None = None,
         level: str | None = None,
     ) -> PutResult:
-        """Put a tombstone: the key reads as not found. Otherwise as `put`."""
-        terms = self._builder.put_terms(w, mode, context, blind, via, timeout_s, level)
-        return self._ask(self._builder.delete, key, terms).result()
+        """Delete a key by writing a tombstone, and wait for a write quorum.
+
+        By default, the tombstone replaces all versions that a read quorum currently holds. Deleting
+        a key that does not exist is not an error.
+
+        Args:
+            key: The key, as text or UTF-8 bytes.
+            context: Causal context from an earlier `get` or `put` of this key. Only the versions
+                that the context covers are deleted.
+            blind: Replace nothing, and add the tombstone as a sibling of any existing versions.
+                Cannot be combined with `context`.
+            w: Write quorum, as in `put`.
+            mode: `"strict"` or `"sloppy"`, as in `put`.
+            via: Name of the node to send the delete to. By default, the client chooses.
+            timeout_s: Timeout in seconds, including retries. Defaults to the client's timeout.
+            level: Consistency level to use instead of `w`, as in `put`.
+
+        Returns:
+            A `PutResult` for the tombstone.
+
+        Raises:
+            `IndeterminateError`: The delete was not confirmed. It may have been applied, or may
+                be applied later.
+            `UnavailableError`: Too few replicas were reachable, or a limit was reached
+                (`OverloadedError`). The delete was not applied.
+            `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
+            `WrongContextError`: The context is corrupt or belongs to another key or cluster.
+            `InvalidRequestError`: Another argument is invalid, or two options conflict.
+        """
+        options = self._builder.put_terms(w, mode, context, blind, via, timeout_s, level)
+        return self._ask(self._builder.delete, key, options).result()
 
     def scan(
         self,
@@ -173,21 +286,37 @@ class Client:
         via: str | None = None,
         gaps: ScanGaps | None = None,
     ) -> Iterator[GetResult]:
-        """All keys that begin with `prefix`, in the order of the ring, a page at a time.
+        """Iterate over the keys that start with `prefix`, in ring order rather than key order.
 
-        Not a snapshot: a key written meanwhile may or may not be seen. Deleted keys are left out.
-        `keys_only` fetches no versions (`found` is True, `siblings` empty); `limit` is the most
-        keys returned. `conflicts_only` keeps keys with several versions, as far as some replica
-        holds them together already, and reads no others. Raises as `get`, at any page.
+        Pages are fetched lazily, each with the client's timeout, so errors can also be raised
+        during iteration. A scan is not a snapshot: it may or may not see keys that are written
+        while it runs. Deleted keys are omitted.
 
-        Pass a `ScanGaps` as `gaps` to continue past token ranges that have no read quorum. The scan
-        records those ranges there; their keys may be missing or stale.
+        Args:
+            prefix: The key prefix. The default matches every key.
+            keys_only: Do not fetch versions. Each result has `found` True and no `siblings`.
+            conflicts_only: Return only keys with more than one sibling, and read no others. A
+                conflict is found only if at least one replica already holds its siblings.
+            limit: Maximum number of keys to return, or None for no limit.
+            r: Read quorum, as in `get`.
+            via: Name of the node that must coordinate the scan. By default, the client chooses.
+            gaps: Pass a `ScanGaps` to continue past token ranges that have no read quorum. The
+                scan records those ranges in it, and their keys may be missing or stale.
+
+        Returns:
+            An iterator with one `GetResult` per key.
+
+        Raises:
+            `UnavailableError`: A page could not be read. With `gaps`, a range without a read
+                quorum is normally recorded instead.
+            `ClusterUnreachableError`: A request could not be sent to any node, or to `via`.
+            `InvalidRequestError`: An argument is invalid.
         """
         if not isinstance(limit, SupportsIndex | None):
             raise wrong_type(limit, "limit must be an integer")
         if limit is not None and limit < 0:
             raise InvalidRequestError(f"limit must be a non-negative integer, not {limit}")
-        self.check_replicas(r=r)  # refused now, not with the first key
+        self.check_replicas(r=r)  # Fail now rather than on the first iteration.
         build = partial(
             self._builder.page,
             prefix=as_bytes(prefix, "prefix"),
@@ -200,8 +329,10 @@ class Client:
             return self._ask(build, place, r=r, via=via, partial=partial).result()
 
         scan = Scan(read_page, self._config, r=r, via=via, gaps=gaps)
-        found = scan.conflicts(self.batch) if conflicts_only else scan.entries(keys_only=keys_only)
-        return islice(found, limit and min(limit, sys.maxsize))
+        results = (
+            scan.conflicts(self.batch) if conflicts_only else scan.entries(keys_only=keys_only)
+        )
+        return islice(results, limit and min(limit, sys.maxsize))
 
     def batch(
         self,
@@ -211,12 +342,24 @@ class Client:
         collect: bool = False,
         on_done: Callable[[Pending], None] | None = None,
     ) -> Batch:
-        """A context manager that keeps up to `in_flight` requests going; see `Batch`.
+        """Create a `Batch`, which keeps many requests in flight for higher throughput.
 
-        Without a number these are 256, or 20 for each node if that is more.
-        `ordered`: never two requests of one key in flight. `on_done` is called with each request
-        that is done; with `collect`, `Batch.completed` yields them instead.
-        Learns the ring first, and raises nothing if it cannot.
+        The call first waits for the cluster's topology, so that requests can go directly to their
+        replicas. Failing to fetch it is not an error.
+
+        Args:
+            in_flight: Maximum number of outstanding requests, from 1 to 65,536. Defaults to
+                `usual_in_flight`.
+            ordered: Send the requests for each key one at a time, in the order of submission.
+            collect: Keep completed requests until `Batch.completed` yields them.
+            on_done: Called with each request when it completes, unless the request has its own
+                callback.
+
+        Returns:
+            A `Batch`. Use it as a context manager, which waits for all requests on exit.
+
+        Raises:
+            `InvalidRequestError`: `in_flight` is not a number or is out of range.
         """
         self._loop.upkeep.begin()
         self._loop.upkeep.await_map()
@@ -230,24 +373,57 @@ class Client:
         )
 
     def check_replicas(self, *, r: int | None = None, w: int | None = None) -> None:
-        """Raises `InvalidRequestError` now if requests with this `r` or `w` would."""
+        """Validate a read or write quorum without reading or writing a key.
+
+        Args:
+            r: The read quorum to validate, if any.
+            w: The write quorum to validate, if any.
+
+        Raises:
+            `InvalidRequestError`: `r` or `w` is not between 1 and the replication factor.
+        """
         self._builder.replicas("r", r)
         self._builder.replicas("w", w)
 
     @property
     def usual_in_flight(self) -> int:
-        """How many requests a batch keeps going now if its caller names no number."""
+        """The default depth of a batch: 256, or 20 per known node if that is more."""
         return usual_in_flight(len(self._loop.router.connections))
 
     def status(self, node: str, *, timeout_s: float | None = None) -> NodeSnapshot:
-        """A node's snapshot of itself. Raises `UnavailableError` or `ClusterUnreachableError`."""
-        question = self._builder.question
-        reply = self._ask(question, Pending, ClientStatus(0), node, timeout_s).answered()
+        """Fetch a node's status.
+
+        Args:
+            node: The node's name.
+            timeout_s: Timeout in seconds. Defaults to the client's timeout.
+
+        Returns:
+            A `NodeSnapshot` with the node's state, statistics and view of its peers.
+
+        Raises:
+            `UnavailableError`: The node did not respond before the timeout.
+            `ClusterUnreachableError`: The request could not be sent to the node.
+            `InvalidRequestError`: The node is unknown or the timeout is invalid.
+        """
+        build = self._builder.question
+        reply = self._ask(build, Pending, ClientStatus(0), node, timeout_s).answered()
         assert isinstance(reply, StatusDone)
         return reply.snapshot
 
     def describe(self, *, via: str | None = None) -> ClusterMap:
-        """Who the members are and who owns what, as one node knows it. Raises as `status`."""
+        """Fetch the cluster's topology from one node.
+
+        Args:
+            via: Name of the node to query. By default, the client chooses.
+
+        Returns:
+            A `ClusterMap` with that node's view of the members, ring and default quorum.
+
+        Raises:
+            `UnavailableError`: No node responded before the timeout.
+            `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
+            `InvalidRequestError`: `via` is not a known node.
+        """
         reply = self._ask(self._builder.question, Pending, ClientDescribe(0), via).answered()
         assert isinstance(reply, Description)
         return map_from_description(reply)
@@ -255,47 +431,78 @@ class Client:
     def set_quorum(
         self, *, r: int, w: int, mode: str, nodes: Sequence[str] = ()
     ) -> tuple[str, ...]:
-        """Change the defaults of the running nodes (all, or those named); who now uses them.
+        """Change the default quorum settings of running nodes until they restart.
 
-        Nodes that do not answer are left out of the result: they keep what they had. Live only:
-        kvctl keeps the durable copy. Raises `InvalidRequestError` on numbers that contradict.
+        The nodes do not persist the change. To make it permanent, use `Cluster.set_quorum`.
+
+        Args:
+            r: The default read quorum, from 1 to N.
+            w: The default write quorum, from 1 to N.
+            mode: The default quorum mode, `"strict"` or `"sloppy"`.
+            nodes: Names of the nodes to update. Defaults to all nodes.
+
+        Returns:
+            The names of the nodes that confirmed the change. Nodes that do not respond are
+            omitted and cause no error.
+
+        Raises:
+            `InvalidRequestError`: `r`, `w` or `mode` is invalid, or a node is unknown.
         """
         try:
             QuorumConfig(n=self._config.quorum.n, r=r, w=w, mode=mode).validate()
         except ConfigError as error:
             raise InvalidRequestError(error.message, hint=error.hint) from error
-        request, question = ClientSetQuorum(0, r, w, mode), self._builder.question
+        request, build = ClientSetQuorum(0, r, w, mode), self._builder.question
         names = nodes or list(self._loop.router.connections)
-        asked = {name: self._ask(question, Pending, request, name) for name in names}
-        for pending in asked.values():
+        requests = {name: self._ask(build, Pending, request, name) for name in names}
+        for pending in requests.values():
             pending.wait()
-        return tuple(name for name, pending in asked.items() if pending.error is None)
+        return tuple(name for name, pending in requests.items() if pending.error is None)
 
     def remember(self, count: int) -> None:
-        """Keep the last `count` requests from now on, with their values; 0: none."""
+        """Start keeping recent requests, including their values, in `remembered`.
+
+        Any requests that were kept before the call are discarded.
+
+        Args:
+            count: Number of requests to keep, or 0 to keep none.
+        """
         self._loop.remembered = deque(maxlen=count) if count else None
 
     @property
     def remembered(self) -> tuple[Pending, ...]:
-        """The last requests, oldest first, as many as `remember` asked for."""
+        """The most recent requests, oldest first. Empty unless `remember` has been enabled."""
         return tuple(self._loop.remembered or ())
 
     def number_next(self, number: int) -> None:
-        """The next request is known to the nodes by this number, above all before it."""
+        """Set the ID of the next request, for example to identify it in a trace.
+
+        Args:
+            number: The request ID. IDs never decrease, so a number that is not higher than the
+                last ID has no effect.
+        """
         self._loop.number_next(number)
 
     @property
     def closed(self) -> bool:
-        """Whether `close` was called."""
+        """Whether `close` has been called."""
         return self._loop.closed
 
     def begin_anew(self) -> None:
-        """Become another client, with connections of its own; done by itself in a forked child."""
+        """Give the client a new identity and new connections after a fork.
+
+        A forked child process calls this automatically, so you do not need to. Requests that were
+        in flight fail in the child, because the parent receives their responses.
+        """
         self._loop.begin_anew()
         self._builder.begin_anew()
 
     def close(self) -> None:
-        """Close the sockets; idempotent. A client that is no longer referred to closes itself."""
+        """Close all connections, and fail any requests that are still in flight.
+
+        Calling it again has no effect. A client also closes its connections when it is
+        garbage-collected.
+        """
         self._loop.close()
 
     def __enter__(self) -> Client:
@@ -310,14 +517,14 @@ class Client:
         *arguments: Options.args,
         **options: Options.kwargs,
     ) -> Asked:
-        """Begin a request that somebody waits for. HOT PATH."""
+        """Build and submit a request that the caller is about to wait for. HOT PATH."""
         self._loop.catch_up(waits=True)
         pending = build(*arguments, **options)
         connections = self._loop.router.connections
         if pending.via is not None and str(pending.via) not in connections:
             if not isinstance(pending.via, str):
                 raise wrong_type(pending.via, "via must be a node name")
-            self._loop.renew_map()  # it may have joined since
+            self._loop.renew_map()  # The node may have joined since the last refresh.
             pending.restart_clock()
             if pending.via not in connections:
                 raise InvalidRequestError(

@@ -1,18 +1,18 @@
-"""One encrypted socket to one node, and what is known of it.
+"""An encrypted connection to one node, and its health.
 
-       open()             handshake done             no answer in time
+       open()             handshake done             response timed out
     IDLE ───▶ CONNECTING ───────────────▶ READY ◀──────────────────────▶ (silent)
-      ▲            │ refused, bad key       │ closed          any answer
+      ▲            │ refused, bad key       │ closed          any response
       │            ▼                        ▼
       └──────── BROKEN ◀────────────────────┘
 
-The socket's monitor reports a refused connection, a failed CURVE handshake or a closed peer at
-once, long before a timeout would. ZeroMQ's own reconnecting is switched off: a broken socket is
-closed, and a new one is opened for the next request to this node. With ZMQ_IMMEDIATE nothing is
-queued for a peer that is not connected. A request leaves `unsent` only when a connected socket has
-taken it, so the client knows for certain when nothing was sent.
+The socket's monitor reports a refused connection, a failed CURVE handshake or a disconnect
+immediately, long before a timeout would. ZeroMQ's automatic reconnection is disabled: a broken
+socket is closed, and the next request for that node opens a new one. With ZMQ_IMMEDIATE, nothing is
+queued for a disconnected peer. A request leaves `unsent` only when a connected socket accepts it,
+so the client always knows for certain when a request was never sent.
 
-All requests queued in one pass travel in one frame: `flush` sends what there is.
+`flush` sends all requests queued in one turn as a single frame.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX, PutsDone
 from kvctl_node.protocol.codec import decode_replies, encode_frame
 from kvctl_node.runtime.transport.poller import TO_READ_OR_SEND, SocketPoll
 
-# Plain integers: comparing with a member of an enum costs as much as a frame does.
+# These are plain integers because comparing with an enum member costs as much as a frame.
 _NOBLOCK, _EVENTS = int(zmq.NOBLOCK), int(zmq.EVENTS)
 _POLLIN, _POLLOUT = int(zmq.POLLIN), int(zmq.POLLOUT)
 _HANDSHAKE_FAILED = (
@@ -41,13 +41,13 @@ _HANDSHAKE_FAILED = (
 _CLOSED_EVENTS = zmq.EVENT_CLOSED | zmq.EVENT_DISCONNECTED | _HANDSHAKE_FAILED
 _EVENT = struct.Struct("=HI")
 GATHER_FROM = 16
-"""With fewer requests under way at a node, the next one is sent at once."""
+"""While a node has fewer requests in flight than this, new requests are sent immediately."""
 _MESSAGE_OVERHEAD_BYTES = 128
-"""More than a request takes besides its key, value and context."""
+"""Upper bound on the size of a request, excluding its key, value and context."""
 
 
 class ConnectionState(IntEnum):
-    """How far a connection is."""
+    """Connection lifecycle state."""
 
     IDLE = 0
     CONNECTING = 1
@@ -56,90 +56,95 @@ class ConnectionState(IntEnum):
 
 
 class Wiring:
-    """What the connections of one client share: one poll waits for all of them."""
+    """State shared by all connections of one client, including their poller."""
 
     def __init__(
         self, sockets: NodeSockets, frame_bytes_max: int, on_health: Callable[[], None]
     ) -> None:
-        """`on_health` is called whenever a connection may have become healthy, or ceased to be."""
+        """`on_health_change` is called whenever the health of a connection may have changed."""
         self.sockets = sockets
         self.frame_bytes_max = frame_bytes_max
         self.on_health = on_health
         self.poll = SocketPoll(forks=True)
         self.by_descriptor: dict[int, Connection] = {}
-        """Of the sockets, and of their monitors."""
+        """Connections by the descriptor of their socket or monitor."""
 
     def begin_anew(self) -> None:
-        """In a forked child: the sockets are the parent's."""
+        """Replace the sockets and poller, which belong to the parent, in a forked child."""
         self.sockets.begin_anew()
         self.poll, self.by_descriptor = SocketPoll(forks=True), {}
 
 
 class Connection:
-    """A socket to one node, at most one at a time. Times are monotonic seconds."""
+    """The connection to one node, with at most one open socket. Times are monotonic seconds."""
 
     def __init__(self, name: str, endpoint: str, wiring: Wiring) -> None:
         self.name = name
         self.endpoint = endpoint
         self.state = ConnectionState.IDLE
         self.changed_at = 0.0
-        """When `state` became what it is."""
+        """Time of the last state change."""
         self.silent = False
-        """True after a request got no answer in time, until any answer comes."""
+        """True from a request's timeout until the node's next response."""
         self.probed_at = 0.0
         self.failure = ""
-        """Why it is broken, for people."""
+        """Human-readable reason why the connection is broken."""
         self.unsent: list[Pending] = []
-        """Requests that no connection has taken yet."""
+        """Requests that the socket has not accepted yet."""
         self.under_way = 0
-        """About how many requests were sent and not answered. Some never get an answer, so
-        `Router.count_under_way` corrects it from time to time."""
+        """Approximate number of sent requests that await a response. Some never get one, so
+        `Router.recount_in_flight` corrects the count periodically.
+        """
         self.crowded = False
-        """Whether far more is outstanding here than elsewhere (`Router.note_crowds`)."""
+        """Whether this node has far more outstanding requests than others
+        (`Router.update_congestion`).
+        """
         self.descriptor = -1
-        """By which the loop waits for the socket, while there is one."""
+        """The socket's file descriptor, valid while the socket is open."""
         self.waits_to_send = False
-        """Whether the handshake is to be done yet, or there was no room."""
+        """Whether sending must wait for the handshake or for space in the socket's queue."""
         self.socket: Socket | None = None
         self.monitor: Socket | None = None
         self._wiring = wiring
 
     @property
     def healthy(self) -> bool:
-        """Connected, and answering as far as is known."""
+        """Whether the node is connected and, as far as is known, responding."""
         return self.state is ConnectionState.READY and not self.silent
 
     @property
     def outstanding(self) -> int:
-        """How many requests this node has, or is going to get, and has not answered, about."""
+        """Approximate number of queued and in-flight requests for this node."""
         return self.under_way + len(self.unsent)
 
     def open(self, now: float) -> bool:
-        """Begin to connect; False when that is not possible, because a key is missing."""
+        """Start connecting. Return False if the node's public key is unavailable."""
         assert self.socket is None
-        wiring = self._wiring
+        group = self._wiring
         try:
-            socket = wiring.sockets.open(self.name)
+            socket = group.sockets.open(self.name)
         except ConfigError:
             self.close(now, "has no readable public key on this machine")
             return False
-        self.monitor = wiring.sockets.monitor(socket, _CLOSED_EVENTS)
+        self.monitor = group.sockets.monitor(socket, _CLOSED_EVENTS)
         socket.connect(self.endpoint)
         self.socket, self.waits_to_send = socket, True
         self._change(ConnectionState.CONNECTING, now)
-        self.descriptor = wiring.poll.add_socket(socket, TO_READ_OR_SEND)
-        wiring.by_descriptor[self.descriptor] = self
-        wiring.by_descriptor[wiring.poll.add_socket(self.monitor)] = self
+        self.descriptor = group.poll.add_socket(socket, TO_READ_OR_SEND)
+        group.by_descriptor[self.descriptor] = self
+        group.by_descriptor[group.poll.add_socket(self.monitor)] = self
         return True
 
     def close(self, now: float, failure: str = "") -> None:
-        """Close the socket; what was sent and not answered stays undecided."""
+        """Close the socket. The outcome of requests that await a response remains unknown."""
         if self.socket is not None:
-            wiring = self._wiring
-            for descriptor in [at for at, one in wiring.by_descriptor.items() if one is self]:
-                del wiring.by_descriptor[descriptor]
-                wiring.poll.remove(descriptor)
-            wiring.sockets.close(self.socket)
+            group = self._wiring
+            for descriptor in [
+                fd for fd, connection in group.by_descriptor.items() if connection is self
+            ]:
+                del group.by_descriptor[descriptor]
+                group.poll.remove(descriptor)
+            group.sockets.close(self.socket)
         self.socket = self.monitor = None
         self.under_way = 0
         self.silent = False
@@ -147,17 +152,17 @@ class Connection:
         self._change(ConnectionState.BROKEN if failure else ConnectionState.IDLE, now)
 
     def ready(self, now: float) -> None:
-        """The handshake is done: requests can be sent."""
+        """Record that the handshake has completed, so requests can be sent."""
         self._change(ConnectionState.READY, now)
 
     def note_silence(self) -> None:
-        """A request got no answer in time."""
+        """Record that a request timed out without a response."""
         if self.healthy:
             self.silent = True
             self._wiring.on_health()
 
     def flush_if_room(self, now: float) -> None:
-        """Send if the socket takes requests: for the first time after the handshake, or again."""
+        """Flush if the socket has become writable, after the handshake or after a blocked send."""
         if self.socket is not None and int(self.socket.get(_EVENTS)) & _POLLOUT:
             self.waits_to_send = False
             self._wiring.poll.watch_for(self.descriptor)
@@ -166,20 +171,25 @@ class Connection:
             self.flush()
 
     def receive(self) -> Sequence[ReplyMessage] | None:
-        """The replies in the next frame; None if none waits. Raises `ProtocolError`. HOT PATH."""
+        """Return the replies in the next frame, or None if no frame is waiting. HOT PATH.
+
+        Raises `ProtocolError` if the frame is malformed.
+        """
         if self.socket is None or not int(self.socket.get(_EVENTS)) & _POLLIN:
             return None
         replies = decode_replies(self.socket.recv(_NOBLOCK))
         if self.silent:
             self.silent = False
             self._wiring.on_health()
-        answers = sum([len(one.ids) if type(one) is PutsDone else 1 for one in replies])
-        # Not below zero: an answer to an attempt that was given up is counted off already.
-        self.under_way = max(0, self.under_way - answers)
+        response_count = sum(
+            [len(reply.ids) if type(reply) is PutsDone else 1 for reply in replies]
+        )
+        # Clamp at zero, because an abandoned attempt has already been subtracted.
+        self.under_way = max(0, self.under_way - response_count)
         return replies
 
     def read_monitor(self) -> str:
-        """Why the socket broke, for people, "" if it did not. The caller closes it."""
+        """Return why the socket broke, or "" if it did not. The caller closes a broken socket."""
         failure = ""
         while self.monitor is not None:
             try:
@@ -192,35 +202,35 @@ class Connection:
 
     @property
     def gathers(self) -> bool:
-        """Whether unsent requests wait for more, to share a frame.
+        """Whether to hold back the unsent requests so that more can share their frame.
 
-        They wait while the node is still busy with more requests than these. The more requests a
-        frame brings, the less each costs the node and its replicas. The rule is Nagle's (RFC 896),
-        with answers in the place of acknowledgements. A few requests never wait.
+        Requests are held while the node has more in flight than are queued here, because larger
+        frames cost the node and its replicas less per request. This is Nagle's algorithm (RFC 896),
+        with responses in place of acknowledgments. Under light load, requests are never held.
         """
         return self.under_way >= GATHER_FROM and len(self.unsent) < self.under_way
 
     def flush(self) -> None:
-        """Send what is unsent, as far as the socket takes it."""
+        """Send the queued requests until none is left or the socket would block."""
         assert self.socket is not None
         while self.unsent:
-            taken = self._fitting()
-            frame = encode_frame([pending.request for pending in self.unsent[:taken]])
+            count = self._fitting()
+            frame = encode_frame([pending.request for pending in self.unsent[:count]])
             try:
                 self.socket.send(frame, _NOBLOCK)
-            except zmq.Again:  # the other side is gone (the monitor will say so), or has no room
+            except zmq.Again:  # The queue is full, or the node is gone (see the monitor).
                 self.waits_to_send = True
                 self._wiring.poll.watch_for(self.descriptor, TO_READ_OR_SEND)
                 break
-            self.under_way += taken
-            del self.unsent[:taken]
+            self.under_way += count
+            del self.unsent[:count]
         self._wiring.poll.ask_again(self.descriptor)
 
     def _fitting(self) -> int:
-        """How many of the unsent requests go into one frame: at least one."""
+        """Return how many unsent requests fit in one frame (at least one)."""
         unsent, bytes_max = self.unsent, self._wiring.frame_bytes_max
         count = min(len(unsent), MESSAGES_PER_FRAME_MAX)
-        total = count * _MESSAGE_OVERHEAD_BYTES + sum([one.content_bytes for one in unsent])
+        total = count * _MESSAGE_OVERHEAD_BYTES + sum([queued.content_bytes for queued in unsent])
         if total <= bytes_max:
             return count
         total = 0

@@ -1,8 +1,8 @@
-"""Sockets belong to one process, and a client to one thread of it.
+"""Safeguards for using a client after a fork or from a second thread.
 
-A fork copies the memory of one thread, and nothing that runs beside it: ZeroMQ's own threads stay
-with the parent. So whoever has something that a child cannot share is told of a fork in the child,
-before any other code runs there.
+A fork copies only the calling thread, so ZeroMQ's I/O threads stay with the parent and the child
+cannot use its sockets. Objects that hold such resources register here, and are reset in the child
+before any other code runs.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from kvctl_node.errors import InvalidRequestError
 
 
 class Forkable(Protocol):
-    """Has something that belongs to one process."""
+    """An object with resources that a forked child cannot share."""
 
     def begin_anew(self) -> None:
-        """In a forked child: leave to the parent what is the parent's. Opens nothing."""
+        """Let go of the parent's resources in a forked child, without opening new ones."""
         ...
 
 
@@ -27,13 +27,13 @@ _TOLD: WeakSet[Forkable] = WeakSet()
 
 
 def tell_of_fork(one: Forkable) -> None:
-    """Call its `begin_anew` in every child that this process forks from now on."""
+    """Arrange for `forkable.begin_anew` to be called in every child that this process forks."""
     _TOLD.add(one)
 
 
 def _in_child() -> None:
-    for one in list(_TOLD):
-        one.begin_anew()
+    for forkable in list(_TOLD):
+        forkable.begin_anew()
 
 
 if hasattr(os, "register_at_fork"):
@@ -41,7 +41,7 @@ if hasattr(os, "register_at_fork"):
 
 
 def error_of_second_user(thread: int) -> InvalidRequestError:
-    """Why nobody can wait for an answer now. `thread`: the one that does so already."""
+    """Return the error for waiting on a request loop that `thread` is already running."""
     if thread != get_ident():
         return InvalidRequestError(
             "another thread is using this client",

@@ -1,21 +1,21 @@
-"""One request: what is asked, where its attempts went, and what may be concluded from them.
+"""The state of one request, and the rules that derive its outcome from its attempts.
 
-A request keeps its identity (client, sequence) over all attempts, so a node that sees it again
-applies it once. The result follows from all attempts together:
+A request keeps its ID (client, sequence) across all attempts, so nodes can make retries idempotent.
+The outcome depends on all attempts together:
 
 * If any attempt succeeded, the request succeeded.
-* If no attempt of a put succeeded, and *any* ended without an answer (closed connection, silence),
-  the result is `IndeterminateError`, whatever later attempts returned: that attempt may still be
+* If no attempt of a put succeeded and *any* attempt got no response (closed connection or timeout),
+  the outcome is `IndeterminateError`, regardless of later attempts. That attempt may still be
   applied.
-* If nothing was ever sent, nothing was stored: `ClusterUnreachableError`.
-* Otherwise the result is the node's error, or `UnavailableError` for a read that timed out.
+* If nothing was ever sent, nothing was stored, and the outcome is `ClusterUnreachableError`.
+* Otherwise, the outcome is the node's error, or `UnavailableError` for a read that timed out.
 
-An attempt that was given up must not be applied later: a paused node could apply it after the
-retry, and overwrite newer writes. So every attempt of a put has its own deadline. Clock skew
-included, it ends before the next attempt begins (`plan_attempt`).
+An abandoned attempt must not be applied later, because a paused node could apply it after the retry
+and overwrite newer writes. Each attempt of a put therefore has its own deadline, which passes
+before the next attempt begins even with clock skew (`plan_attempt`).
 
-`attempt` on the wire counts the attempts that may have been applied; it stays 0 while all earlier
-ones were definitely refused, and then the nodes need not look for the request before storing it.
+The `attempt` field on the wire counts the earlier attempts that may have been applied. It stays 0
+as long as all of them were definitely rejected, which lets nodes skip the idempotency check.
 """
 
 from __future__ import annotations
@@ -64,25 +64,25 @@ _HINT_UNREACHABLE = "run `kvctl status` to check the nodes, or `kvctl up` to sta
 
 
 GRACE_SHARE = 0.02
-"""How much longer than the node's deadline the client waits. A node that ran out of time still
-knows what was stored, and its answer should arrive."""
+"""Extra fraction of the timeout that the client waits after the node's deadline. A node that times
+out still knows what was stored, so its response is worth waiting for.
+"""
 ATTEMPT_SHARE = 0.5
-"""An attempt may take this part of the time that is left before another node is tried."""
+"""Fraction of the remaining time that an attempt may take before another node is tried."""
 ATTEMPT_LEAST_S = 0.2
-"""The shortest attempt. If less time is left, the attempt gets all of it."""
+"""Minimum duration of an attempt. If its share would be shorter, it gets all the remaining time."""
 
 
 Place = tuple[int, bytes]
-"""Where a page of a scan begins: a partition, and the last key that was seen of it."""
+"""The position at which a scan page starts: a token range and a key within it."""
 
 
 def plan_attempt(left_s: float, *, writes: bool, skew_s: float) -> tuple[float, float]:
-    """How an attempt spends the time that is left: (seconds until another node may be tried,
-    seconds until the node must not act on the request any more).
+    """Return (seconds until another node may be tried, seconds until the node's deadline).
 
-    A read can be answered late without harm. Nodes accept a request up to `skew_s` past its
-    deadline, so a put's deadline is that much before its attempt ends; where the time is too short
-    for that, there is one attempt and no second.
+    A late response to a read is harmless. Nodes accept a request up to `skew_s` after its deadline,
+    so a put's deadline is set that much before its attempt ends. If too little time is left for
+    that, the attempt gets all of it and there is no retry.
     """
     share_s = left_s * ATTEMPT_SHARE
     node_s = share_s - skew_s if writes else share_s
@@ -92,82 +92,94 @@ def plan_attempt(left_s: float, *, writes: bool, skew_s: float) -> tuple[float, 
 
 
 class Driver(Protocol):
-    """Whoever moves requests along while somebody waits for one (the request loop)."""
+    """The interface through which a `Pending` drives the request loop while it waits."""
 
     cluster_id: str
+    """The cluster's unique ID, to which causal contexts are bound."""
 
     def wait(self, pending: Pending) -> None:
-        """Return once `pending.done`."""
+        """Block until `pending` is done."""
         ...
 
 
+# A struct, because one is created per request and msgspec initializes it without running Python
+# code. All times are monotonic seconds.
 class Pending(msgspec.Struct, eq=False):
-    """A request on its way, or finished. Times are monotonic seconds.
+    """A submitted request, which is either in flight or done.
 
-    A struct, because one is made for every request: msgspec fills it in without running Python.
+    `Batch` methods return these objects and pass them to callbacks. The public members are `key`,
+    `done`, `error`, `wait` and `result`. All others are internal.
     """
 
     answer: ClassVar[tuple[type[ClientReply], ...]] = (Description, StatusDone, QuorumSet)
-    """The replies that succeed."""
+    """Reply types that indicate success."""
     writes: ClassVar[bool] = False
-    """Whether an attempt without an answer may have changed something."""
+    """Whether an attempt that got no response may have changed data."""
 
     driver: Driver
     request: ClientRequest
     key: bytes
+    """The key that is read or written, or b"" for a request without one."""
     started_at: float
     deadline: float
     attempt_ends: float
-    """When to give up on the node being asked and try another."""
+    """Time at which the current attempt is abandoned and another node is tried."""
     via: str | None = None
     content_bytes: int = 0
-    """Bounds the size of what the request carries besides its fixed fields."""
+    """Size of the request's variable-length fields."""
     node: str | None = None
-    """Which node the current attempt is for, None while none can be asked."""
+    """The node that the current attempt is for, or None while no node is available."""
     avoided: tuple[str, ...] = ()
-    """Nodes that refused this request or did not answer it."""
+    """Nodes that rejected this request or did not respond to it."""
     unanswered_by: str = ""
-    """Who was asked first of those that a sent attempt was given up on; "" while there is none."""
+    """The first node that was sent an attempt and did not respond, or "" if there is none."""
     refusal: Failed | None = None
-    """The last definite refusal, while another node is tried."""
+    """The last definite rejection, kept while another node is tried."""
     reply: ClientReply | None = None
     error: StoreError | None = None
+    """The exception that the request failed with, or None if it succeeded or is in flight."""
     done: bool = False
+    """Whether the request has succeeded or failed."""
     finished_at: float = 0.0
     next: Pending | None = None
-    """The request that waits for this one, where the order per key is kept."""
+    """In an ordered batch, the next request for the same key."""
     joins: bool = False
-    """Whether it is of no use without the one it waited for, and fails with it."""
+    """Whether this request fails without being sent if its predecessor fails."""
     on_done: Callable[[Pending], None] | None = None
-    """The user's callback, called once when done."""
+    """The user's callback, called once when the request is done."""
     on_settled: Callable[[Pending], None] | None = None
-    """The bookkeeping of a batch, called before `on_done`; both at the end of a pass."""
+    """The batch's bookkeeping callback. It runs before `on_done`, at the end of a turn."""
     retry_at: float = 0.0
-    """No node is asked again before this time."""
+    """Earliest time for the next attempt."""
     late: tuple[str, ...] = ()
-    """Nodes that may still answer an attempt that was given up."""
+    """Nodes that may still respond to an abandoned attempt."""
 
     @property
     def overwrites(self) -> bool:
-        """Whether it replaces whatever its coordinator finds."""
+        """Whether this is a put that replaces whichever versions its coordinator finds."""
         return isinstance(self.request, ClientPut) and self.request.kind == _OVERWRITE
 
     @property
     def may_forward(self) -> bool:
-        """Whether the node that is asked may hand it on."""
+        """Whether the receiving node may forward the request to another coordinator."""
         return not isinstance(self.request, ClientPut) or self.request.may_forward
 
     def allow_forwarding(self) -> None:
-        """A node has said that it does not own the key of this put."""
+        """Allow this put to be forwarded, after a node has reported that it is not a replica."""
         self.request = msgspec.structs.replace(self.request, may_forward=True)
 
     def wait(self) -> None:
-        """Block until done, without raising the request's error."""
+        """Block until the request is done. A failure is stored in `error` instead of raised.
+
+        Raises:
+            `InvalidRequestError`: The request is still in flight, and the call was made from a
+                callback or while another thread is using the client.
+        """
         if not self.done:
             self.driver.wait(self)
 
     def answered(self) -> ClientReply:
-        """Block until done; the reply as it came, or raises the request's error."""
+        """Block until the request is done, then return the raw reply or raise its error."""
         if not self.done:
             self.driver.wait(self)
         if self.error is not None:
@@ -176,22 +188,31 @@ class Pending(msgspec.Struct, eq=False):
         return self.reply
 
     def result(self) -> Any:
-        """Block until done; the result, or raises the request's error."""
+        """Block until the request is done, and return its result.
+
+        Returns:
+            A `GetResult` for a get, a `PutResult` for a put or delete, a `Page` for a scan, and
+            the node's raw reply for any other request.
+
+        Raises:
+            `StoreError`: The request failed. This is the exception stored in `error`.
+            `InvalidRequestError`: Waiting is not possible, as in `wait`.
+        """
         return self.answered()
 
     def restart_clock(self) -> None:
-        """Stamp the request again: it had to wait before its first attempt."""
+        """Restart the timeout of a request that had to wait before its first attempt."""
         self.postpone(monotonic() - self.started_at)
 
     def postpone(self, delay_s: float) -> None:
-        """As if it had been made so much later. Only while no attempt may have been applied."""
+        """Move all times forward by `delay_s`. Safe only if no attempt can have been applied."""
         self.started_at += delay_s
         self.deadline += delay_s
         self.attempt_ends += delay_s
         self.shift_clock(int(delay_s * 1000))
 
     def shift_clock(self, by_ms: int) -> None:
-        """Correct the times in the request: it waited so long, or the client's clock was wrong."""
+        """Shift the request's wall-clock timestamps, after a delay or a clock correction."""
         request = self.request
         if isinstance(request, ClientPut):
             self.request = msgspec.structs.replace(
@@ -203,7 +224,7 @@ class Pending(msgspec.Struct, eq=False):
             self.request = msgspec.structs.replace(request, deadline_ms=request.deadline_ms + by_ms)
 
     def fits(self, wall_ms: int, *, skew_ms: int) -> bool:
-        """Whether a node whose clock shows this would act on the request."""
+        """Return whether a node whose clock reads `wall_ms` would accept the request's times."""
         request = self.request
         if isinstance(request, ClientPut) and request.started_ms > wall_ms + skew_ms:
             return False
@@ -212,16 +233,16 @@ class Pending(msgspec.Struct, eq=False):
         return True
 
     def begin_attempt(self, now: float, clock: ClientClock, *, skew_s: float) -> None:
-        """Give the attempt that begins now its share of the time that is left."""
+        """Start an attempt, and give it its share of the remaining time."""
         attempt_s, node_s = plan_attempt(self.deadline - now, writes=self.writes, skew_s=skew_s)
         self.attempt_ends = now + attempt_s
         if isinstance(self.request, ClientPut):
-            # Not by the clock as it is by now: on a busy machine that is later than `now`.
+            # Use `now` instead of a new clock reading, which can be later on a busy host.
             deadline_ms = int((now + clock.ahead_s + node_s) * 1000)
             self.request = msgspec.structs.replace(self.request, deadline_ms=deadline_ms)
 
     def abandon(self, why: str) -> None:
-        """End it, and the requests that wait for it, without calling anybody back."""
+        """Fail this request and any that are queued behind it, without running callbacks."""
         pending: Pending | None = self
         while pending is not None:
             pending.on_settled = pending.on_done = None
@@ -231,30 +252,41 @@ class Pending(msgspec.Struct, eq=False):
             pending = pending.next
 
     def give_up_attempt(self) -> None:
-        """The current attempt was sent and will not be waited for any longer."""
+        """Stop waiting for the current attempt, which was sent and may have been applied."""
         self.unanswered_by = self.unanswered_by or self.node or ""
         if isinstance(self.request, ClientPut):
             self.request = msgspec.structs.replace(self.request, attempt=self.request.attempt + 1)
 
 
 class PendingPut(Pending):
-    """A put or delete."""
+    """A submitted put or delete."""
 
     answer = (PutDone,)
     writes = True
 
     def result(self) -> PutResult:
+        """Block until the write is done, and return its `PutResult`.
+
+        Raises:
+            `IndeterminateError`: The write may have been applied, or may be applied later.
+            `StoreError`: The write was not applied. `Client.put` lists the error types.
+        """
         reply = self.answered()
         assert isinstance(reply, PutDone)
         return PutResult(self.key, reply, cluster_id=self.driver.cluster_id)
 
 
 class PendingGet(Pending):
-    """A get."""
+    """A submitted get."""
 
     answer = (GetDone,)
 
     def result(self) -> GetResult:
+        """Block until the read is done, and return its `GetResult`.
+
+        Raises:
+            `StoreError`: The read failed. `Client.get` lists the error types.
+        """
         reply = self.answered()
         assert isinstance(reply, GetDone)
         return GetResult(
@@ -269,12 +301,12 @@ class PendingGet(Pending):
 
 
 class Page(NamedTuple):
-    """A part of a scan."""
+    """One page of a scan. A page can be empty without being the last."""
 
     entries: Sequence[tuple[bytes, bytes]]
-    """(key, encoded object), or only keys."""
+    """(key, encoded object) pairs. In a keys-only scan, the objects contain no values."""
     following: Place | None
-    """Where the next page begins; None after the last one."""
+    """The position at which the next page starts, or None after the last page."""
     without_quorum: Sequence[int] = ()
     """In a partial scan, the page's token ranges that were read from fewer than R replicas."""
     responded: Sequence[str] = ()
@@ -284,11 +316,17 @@ class Page(NamedTuple):
 
 
 class PendingPage(Pending):
-    """One page of a scan."""
+    """A submitted request for one page of a scan."""
 
     answer = (ScanDone,)
 
     def result(self) -> Page:
+        """Block until the page has been read, and return it as a `Page`.
+
+        Raises:
+            `StoreError`: The read failed (`Client.scan` lists the error types), or the node
+                returned a page that does not advance the scan.
+        """
         reply, request = self.answered(), self.request
         assert isinstance(reply, ScanDone) and isinstance(request, ClientScan)
         following = reply.next_partition, reply.next_key
@@ -299,15 +337,15 @@ class PendingPage(Pending):
 
 
 def may_try_another(failed: Failed) -> bool:
-    """Whether the refusal is definite and one node's own, so that another may do better."""
+    """Return whether a rejection is definite and node-specific, so another node may succeed."""
     return failed.kind in (FailureKind.UNAVAILABLE, FailureKind.OVERLOADED)
 
 
 def error_of_refusal(pending: Pending, failed: Failed) -> StoreError:
-    """What a failed answer means for the whole request."""
+    """Return the error for a request whose last attempt was rejected with `failed`."""
     hint = failed.hint
     if _ABOUT_THE_KEY in hint:
-        # A node does not know how a key is written in a command.
+        # The node sends a placeholder because it cannot quote the key for a shell command.
         hint = hint.replace(_ABOUT_THE_KEY, kvctl_command("resolve", pending.key.decode()))
     if failed.kind == FailureKind.INDETERMINATE and not hint:
         hint = _hint_of_unknown_fate(pending)
@@ -322,22 +360,22 @@ def error_of_refusal(pending: Pending, failed: Failed) -> StoreError:
 
 
 def error_of_lost_answer(pending: Pending, why: str) -> StoreError:
-    """What can be said of a request whose answer nobody here is going to take in."""
+    """Return the error for a request whose response this client will never read."""
     if pending.writes:
         return IndeterminateError(why, hint=_hint_of_unknown_fate(pending))
     return UnavailableError(why, hint="retry the request")
 
 
 def _hint_of_unknown_fate(pending: Pending) -> str:
-    """What to do about a write that may have been applied: only an overwrite can be repeated."""
+    """Return the hint for an indeterminate write. Only an overwrite is safe to repeat."""
     repeatable = pending.overwrites or not pending.writes
     return _HINT_INDETERMINATE if repeatable else _HINT_MAY_DOUBLE
 
 
 def error_of_silence(pending: Pending, sent: bool, circumstances: str) -> StoreError:
-    """What it means that the request got no answer and nobody is left, or no time, to ask.
+    """Return the error for a request that ran out of time or nodes without a response.
 
-    `sent`: the current attempt was sent. `circumstances` says what each node did, for people.
+    `sent` is whether the current attempt was sent. `details` describes the state of each node.
     """
     sent = sent or bool(pending.unanswered_by)
     if pending.writes and sent:

@@ -1,11 +1,11 @@
-"""Arguments into requests: checked here, so that a mistake costs no round trip.
+"""Construction of requests, with client-side validation so that a mistake costs no round trip.
 
-Options are checked and looked up once, as `PutTerms` and `GetTerms`, for one request or for a
-million. Whatever sends puts and gets makes them here.
+Options are validated and encoded once, as `PutOptions` or `GetOptions`, and can be reused for any
+number of requests. `Client` and `Batch` both build their requests here.
 
-Keys are UTF-8 text of 1 to `key_bytes_max` bytes, values any bytes up to `value_bytes_max` (text is
-encoded as UTF-8). A causal context is decoded and checked against key and cluster before it
-travels. Everything wrong raises `InvalidRequestError` or its kin: definitely nothing was sent.
+A key is 1 to `key_bytes_max` bytes of UTF-8. A value is up to `value_bytes_max` arbitrary bytes,
+and text is encoded as UTF-8. A causal context is decoded and checked against the key and cluster
+before it is sent. Invalid input raises `InvalidRequestError` or a subclass, and nothing is sent.
 """
 
 from __future__ import annotations
@@ -45,37 +45,36 @@ from kvctl_node.protocol.client_messages import (
 if TYPE_CHECKING:
     from kvctl_node.causality.restore import KeptObject
 
-# Plain integers: reading an enum member costs a tenth of a whole request.
+# These are plain integers because reading an enum member adds 10% to the cost of a request.
 _OVERWRITE, _CONTEXT, _BLIND, _RESTORE = (int(kind) for kind in PutKind)
 _REPAIRS = {"async": int(RepairMode.ASYNC), "blocking": int(RepairMode.BLOCKING)}
 
 
 SIBLING_BYTES = 256
-"""More than a sibling takes besides its value."""
+"""Upper bound on the size of a sibling, excluding its value."""
 
 
 _Time = tuple[float, float, int]
-"""Of a request: seconds in all, and for the first attempt; milliseconds until the node must not act
-any more."""
+"""(total seconds, seconds for the first attempt, milliseconds until the node's deadline)."""
 PutTerms = tuple[int, int, int, str | None, str | None, _Time]
-"""Kind, W, mode, context, node and time: options as requests have them."""
+"""Validated write options: (kind, W, mode, context, via, timeouts)."""
 GetTerms = tuple[int, int, int, bool, bool, str | None, _Time]
-"""R, mode, repair, whether to explain, whether it belongs to a listing, node and time."""
+"""Validated read options: (R, mode, repair, explain, lists, via, timeouts)."""
 
 
 Question = TypeVar("Question", bound=Pending)
 
 
 class RequestBuilder:
-    """Makes the requests of one client instance, numbered and stamped."""
+    """Factory for one client's requests, which assigns their IDs and deadlines."""
 
     def __init__(
         self, config: ClusterConfig, loop: RequestLoop, timeout_s: float, level: str | None = None
     ) -> None:
-        """`timeout_s` and `level`: for requests that name none. Raises `InvalidRequestError`."""
+        """`timeout_s` and `level` are the defaults for requests. Raises `InvalidRequestError`."""
         self._has_centers = bool(config.replicas)
         self._usual = 0
-        """What stands for R and W where a request names neither, nor a level."""
+        """Wire value of R and W for requests that specify neither a quorum nor a level."""
         self._usual = self.replicas("", None, level)
         self._loop = loop
         self._next_id = loop.next_id
@@ -91,8 +90,11 @@ class RequestBuilder:
         self.begin_anew()
 
     def begin_anew(self) -> None:
-        """Number the requests of another client from now on, also in a forked child: two processes
-        with one identity would each take the other's writes for repetitions of their own."""
+        """Choose a new random client ID.
+
+        A forked child needs its own ID, because nodes would otherwise mistake the writes of one
+        process for retries from the other.
+        """
         self._client = SystemRandom().getrandbits(63)
 
     def put_terms(
@@ -105,7 +107,7 @@ class RequestBuilder:
         timeout_s: float | None = None,
         level: str | None = None,
     ) -> PutTerms:
-        """The options of `Client.put`, for as many puts and deletes as they hold for."""
+        """Validate and encode the options of `Client.put`, for reuse across puts and deletes."""
         if blind and context is not None:
             raise InvalidRequestError(
                 "a blind put overwrites nothing, so it cannot take a causal context",
@@ -121,39 +123,39 @@ class RequestBuilder:
         )
 
     def put(self, key: str | bytes, value: bytes | str, terms: PutTerms) -> PendingPut:
-        """A put."""
+        """Build a put."""
         return self._write(key, self.value_bytes(value), terms)
 
     def delete(self, key: str | bytes, terms: PutTerms) -> PendingPut:
-        """A delete."""
+        """Build a delete."""
         return self._write(key, None, terms)
 
     def _write(self, key: str | bytes, value: bytes | None, terms: PutTerms) -> PendingPut:
-        """HOT PATH."""
-        kind, replicas, mode, context, via, (budget_s, attempt_s, node_ms) = terms
+        """Build a put, or a delete if `value` is None. HOT PATH."""
+        kind, quorum, mode, context, via, (budget_s, attempt_s, node_ms) = terms
         key = self.key_bytes(key)
         size = len(key) if value is None else len(key) + len(value)
         token = b""
         if context is not None:
             token = self.token(key, context)
             size += len(token)
-        number = self._next_id()
+        request_id = self._next_id()
         started_at = monotonic()
         started_ms = int((started_at + self._clock.ahead_s) * 1000)
         return PendingPut(
             self._loop,
             ClientPut(
-                number,
+                request_id,
                 key,
                 value,
                 kind,
                 started_ms + node_ms,
                 self._client,
-                number,
+                request_id,
                 started_ms,
                 0,
                 token,
-                replicas,
+                quorum,
                 mode,
                 kind != _OVERWRITE,
             ),
@@ -166,7 +168,7 @@ class RequestBuilder:
         )
 
     def restore(self, key: str, kept: KeptObject, context: str) -> PendingPut:
-        """A put of what a backup had of a key, in the place of all that `context` has seen."""
+        """Build a put that replaces the versions covered by `context` with those from a backup."""
         values = [value for _, _, value in kept.siblings]
         self.check_siblings(values)
         for value in filter(None, values):
@@ -188,8 +190,7 @@ class RequestBuilder:
         level: str | None = None,
         lists: bool = False,
     ) -> GetTerms:
-        """The options of `Client.get`, for as many gets as they hold for. `lists`: they belong to a
-        listing of many keys, and say when each version was written."""
+        """Validate and encode the options of `Client.get` or `Batch.get`, for reuse across gets."""
         if repair not in _REPAIRS:
             raise InvalidRequestError(f"repair must be async or blocking, not {repair!r}")
         return (
@@ -203,15 +204,15 @@ class RequestBuilder:
         )
 
     def get(self, key: str | bytes, terms: GetTerms) -> PendingGet:
-        """A get. HOT PATH."""
-        replicas, mode, repair, explain, lists, via, (budget_s, attempt_s, node_ms) = terms
+        """Build a get. HOT PATH."""
+        quorum, mode, repair, explain, lists, via, (budget_s, attempt_s, node_ms) = terms
         key = self.key_bytes(key)
-        number = self._next_id()
+        request_id = self._next_id()
         started_at = monotonic()
         deadline_ms = int((started_at + self._clock.ahead_s) * 1000) + node_ms
         return PendingGet(
             self._loop,
-            ClientGet(number, key, deadline_ms, replicas, mode, repair, explain, lists),
+            ClientGet(request_id, key, deadline_ms, quorum, mode, repair, explain, lists),
             key,
             started_at,
             started_at + budget_s,
@@ -232,7 +233,7 @@ class RequestBuilder:
         partial: bool = False,
         via: str | None = None,
     ) -> PendingPage:
-        """One page of a scan: at most `limit` keys, from a place on."""
+        """Build a request for a scan page of at most `limit` keys, starting at `cursor`."""
         partition, key = place
         request = ClientScan(
             id=0,
@@ -255,7 +256,7 @@ class RequestBuilder:
         via: str | None,
         timeout_s: float | None = None,
     ) -> Question:
-        """Anything else that a node is asked; it gets its number here."""
+        """Assign an ID and a deadline to a request that is not a put or get."""
         request = msgspec.structs.replace(request, id=self._next_id())
         budget_s, attempt_s, _ = (
             self._usual_get if timeout_s is None else self._time(timeout_s, False)
@@ -269,7 +270,7 @@ class RequestBuilder:
         return budget_s, attempt_s, int(node_s * 1000)
 
     def key_bytes(self, key: str | bytes) -> bytes:
-        """The key as bytes. Raises `InvalidRequestError` or `TooLargeError`. HOT PATH."""
+        """Validate a key and return it as bytes. Raises `InvalidRequestError`. HOT PATH."""
         if type(key) is not bytes:
             key = as_bytes(key, "key")
         if not (0 < len(key) <= self._key_bytes_max and key.isascii()):
@@ -277,7 +278,7 @@ class RequestBuilder:
         return key
 
     def value_bytes(self, value: str | bytes) -> bytes:
-        """The value as bytes. Raises `InvalidRequestError` or `TooLargeError`."""
+        """Validate a value and return it as bytes. Raises `InvalidRequestError`."""
         if type(value) is not bytes:
             value = as_bytes(value, "value")
         if len(value) > self._value_bytes_max:
@@ -288,7 +289,7 @@ class RequestBuilder:
         return value
 
     def check_siblings(self, values: Sequence[bytes | None]) -> None:
-        """Raises `TooLargeError` for more siblings than one key can have."""
+        """Raise `TooLargeError` if these siblings exceed the limits on number or total size."""
         limits = self._limits
         if len(values) > limits.siblings_max:
             raise TooLargeError(
@@ -302,22 +303,23 @@ class RequestBuilder:
             )
 
     def replicas(self, letter: str, count: int | None, level: str | None = None) -> int:
-        """R or W as a request has it, or the level that takes its place; 0: the cluster's.
+        """Return the wire value for R or W: a count, a consistency level, or 0 for the default.
 
-        In a cluster of one data center every level means the cluster's. Raises
-        `InvalidRequestError` for both at once, and unless 1 <= count <= N.
+        In a single-data-center cluster, every level maps to the default. Raises
+        `InvalidRequestError` if both `count` and `level` are given, or if `count` is not between 1
+        and N.
         """
         if level is not None:
             if count is not None:
                 raise InvalidRequestError(f"level and {letter} cannot be used together")
-            number = _number_of(Level, level)
-            return number if self._has_centers else 0
+            encoded = _number_of(Level, level)
+            return encoded if self._has_centers else 0
         if count is None:
             return self._usual
         if count not in range(1, self._n + 1):
-            self._loop.renew_map()  # N grows with the servers
-            known = self._loop.router.map
-            self._n = self._n if known is None else known.quorum.n
+            self._loop.renew_map()  # N may have grown with the cluster.
+            topology = self._loop.router.map
+            self._n = self._n if topology is None else topology.quorum.n
         if count not in range(1, self._n + 1):
             raise InvalidRequestError(
                 f"{letter} must be between 1 and N={self._n}, not {count!r}",
@@ -326,7 +328,10 @@ class RequestBuilder:
         return int(count)
 
     def token(self, key: bytes, context: str) -> bytes:
-        """What travels of a context. Raises `InvalidRequestError` or `WrongContextError`."""
+        """Validate a causal context and return its binary token.
+
+        Raises `InvalidRequestError` or `WrongContextError`.
+        """
         if not isinstance(context, str):
             raise wrong_type(
                 context, "context must be a string", "pass the `.context` of a get or put result"
@@ -337,7 +342,7 @@ class RequestBuilder:
 
 
 def check_key(key: bytes, bytes_max: int) -> None:
-    """Raises `InvalidRequestError` or `TooLargeError` for what cannot be a key."""
+    """Raise `InvalidRequestError` or `TooLargeError` if `key` is not a valid key."""
     try:
         key.decode("utf-8")
     except UnicodeDecodeError as error:
@@ -355,7 +360,7 @@ def check_key(key: bytes, bytes_max: int) -> None:
 
 
 def check_timeout(timeout_s: float) -> float:
-    """Raises `InvalidRequestError` unless the timeout is more than a millisecond and finite."""
+    """Return the timeout if it is between 1 ms and 1 day, or raise `InvalidRequestError`."""
     if not isinstance(timeout_s, float | Real):
         raise wrong_type(timeout_s, "timeout must be a number of seconds")
     if not 0.001 <= timeout_s <= 86_400:
@@ -366,7 +371,7 @@ def check_timeout(timeout_s: float) -> float:
 
 
 def _number_of(kind: type[QuorumMode] | type[Level], text: str) -> int:
-    """A mode or a level as requests have it."""
+    """Return the wire value of a quorum mode or consistency level."""
     try:
         return int(kind.parse(text))
     except ConfigError as error:
@@ -374,13 +379,16 @@ def _number_of(kind: type[QuorumMode] | type[Level], text: str) -> int:
 
 
 def wrong_type(given: object, rule: str, hint: str = "") -> InvalidRequestError:
-    """The error for an argument that is not what the rule says."""
+    """Return the error for an argument whose type violates `requirement`."""
     return InvalidRequestError(f"{rule}, not {type(given).__name__}", hint=hint)
 
 
 def as_bytes(given: object, what: str) -> bytes:
-    """Text as UTF-8, or a copy of bytes that may change. Raises `InvalidRequestError` for all else:
-    a node could not read it, nor the requests that share its frame."""
+    """Encode text as UTF-8, or copy a bytes-like object so that later changes have no effect.
+
+    Raises `InvalidRequestError` for any other type, because a node could decode neither this
+    request nor the others in its frame.
+    """
     if not isinstance(given, str):
         if isinstance(given, bytes | bytearray | memoryview):
             return bytes(given)

@@ -1,23 +1,24 @@
-"""The loop that moves requests: send what is queued, wait once, take in every answer, sweep.
+"""The client's event loop, which sends requests, reads responses, and retries or times out.
 
-One pass (`turn`):
+Each `turn` has these steps:
 
-1. `flush`: everything queued for a node leaves in one frame, unless it waits for more requests;
-2. poll all sockets once;
-3. drain every socket that has something; an answer finishes its request;
-4. monitors: a broken connection gives back what it had, unsent requests as they were, sent ones
-   as attempts without an answer;
-5. a few times a second, a sweep over all requests instead of a timer for each: deadlines, nodes
-   that stay silent, connections that do not come about, and in long-lived use the `upkeep`. What
-   was gathered leaves then at the latest.
+1. Flush each connection's queued requests as one frame, unless it is coalescing them.
+2. Poll all sockets once.
+3. Drain each ready socket, and complete the requests that got a response.
+4. Read the monitors. A broken connection's unsent requests are rerouted unchanged, and its sent
+   requests count as attempts without a response.
+5. Every `SWEEP_INTERVAL_S`, sweep all requests instead of keeping a timer for each. The sweep
+   handles deadlines, unresponsive nodes, stalled connection attempts and topology refreshes, and
+   flushes any requests that are still being coalesced.
 
-Nothing happens between passes: the loop runs while somebody waits (`wait`) or submits into a full
-batch. It belongs to one thread. In a forked child it connects again.
+Nothing happens between turns: the loop runs only while the caller waits for a request or submits to
+a full batch. The loop belongs to one thread, and reconnects in a forked child.
 
-**No attempt of an overwrite should act after its success**: it could replace what is written next.
-So it may be forwarded only after some node has said that it must. If the node that is asked dies
-after that, the retry waits until the attempt has expired. And if a node answers that was late
-before, the success waits until the retry is answered or has expired.
+**No attempt of an overwrite should take effect after the request has succeeded**, because it could
+replace the next write. An overwrite may therefore be forwarded only after a node has reported that
+forwarding is necessary. If the receiving node dies after that, the retry waits until the attempt
+has expired. If an abandoned attempt succeeds late, the request does not complete until its retry
+has a response or has expired.
 """
 
 from __future__ import annotations
@@ -46,59 +47,60 @@ from kvctl_node.protocol.client_messages import ClientReply, Failed, PutsDone
 
 SWEEP_INTERVAL_S = 0.05
 REFUSALS_MAX = 5
-"""Refusals by different nodes after which a request fails."""
+"""A request fails after this many different nodes have rejected it."""
 
 
 class RequestLoop:
-    """The requests that one client has in flight: where each goes next, and how it ends."""
+    """The loop that routes, retries and completes one client's in-flight requests."""
 
     def __init__(
         self, config: ClusterConfig, sockets: NodeSockets, *, dc: str | None = None
     ) -> None:
-        """`dc`: the data center that the client is in. Raises `InvalidRequestError`."""
+        """`dc` is the client's data center. Raises `InvalidRequestError` if it is unknown."""
         self.cluster_id = config.cluster_id
         self._skew_s = config.timing.clock_skew_ms / 1000
         self.clock = ClientClock(skew_s=self._skew_s)
         self._in_flight: dict[int, Pending] = {}
         self._settled: deque[Pending] = deque()
-        """Finished, and called back at the end of the pass."""
+        """Completed requests whose callbacks run at the end of the turn."""
         self.remembered: deque[Pending] | None = None
-        """The last requests, whatever became of them, where somebody wants to tell of them."""
+        """The most recent requests regardless of outcome, or None unless `Client.remember` is on.
+        """
         self._last_id = 0
         self._sweep_at = 0.0
-        self._turned_by = 0  # the thread in which a pass is under way
+        self._turned_by = 0  # ID of the thread that is running a turn, or 0.
         self.closed = False
-        """Whether `close` was called."""
+        """Whether `close` has been called."""
         self.router = Router(config, dc, random.Random())
         self._wiring = Wiring(
             sockets, config.limits.frame_bytes_max // 2, self.router.forget_health
         )
         self.upkeep = Upkeep(self)
-        """The map, and nodes that are gone or silent; for long-lived use."""
+        """Keeps the topology and connections current for a long-lived client."""
         for spec in config.nodes:
             self.add_connection(spec.name, spec.client_endpoint)
 
-    # ------------------------------------------------------------ for the client and batches
+    # ------------------------------------------------------------ interface for clients and batches
 
     def next_id(self) -> int:
-        """A number for the next request: its wire id and its sequence."""
+        """Return the next request ID, which also serves as a put's sequence number."""
         self._last_id += 1
         return self._last_id
 
     def number_next(self, number: int) -> None:
-        """Give the next request this number, or a higher one if it is taken."""
+        """Make `number` the next request ID, unless that would reuse or lower an ID."""
         self._last_id = max(self._last_id, number - 1)
 
     def submit(self, pending: Pending) -> None:
-        """Send the request in the next pass. It may fail at once, if nobody can be asked."""
+        """Queue a request for the next turn. It may fail immediately if no node is available."""
         if self.closed:
             raise _error_of_closed_client()
-        number = pending.request.id
-        self._in_flight[number] = pending
+        request_id = pending.request.id
+        self._in_flight[request_id] = pending
         if self.remembered is not None:
             self.remembered.append(pending)
         if pending.via is None:
-            connection = self.router.quick(pending, number)
+            connection = self.router.quick(pending, request_id)
             if connection is not None:
                 pending.node = connection.name
                 connection.unsent.append(pending)
@@ -106,17 +108,17 @@ class RequestLoop:
         self._assign(pending, pending.started_at)
 
     def refuse(self, pending: Pending, error: StoreError) -> None:
-        """Fail a request that was not submitted, as if it had been; it is never sent."""
+        """Complete an unsubmitted request with `error`, running its callbacks as usual."""
         self._in_flight[pending.request.id] = pending
         self._fail(pending, error, monotonic())
 
     def wait(self, pending: Pending) -> None:
-        """Turn until `pending` is done. Not from within a callback."""
+        """Run turns until `pending` is done. Do not call this from a callback."""
         while not pending.done:
             self.turn()
 
     def turn(self, *, blocks: bool = True) -> None:
-        """One pass; as a rule it blocks until something arrives or the next sweep is due."""
+        """Run one turn. With `blocks`, wait until input arrives or the next sweep is due."""
         if self.closed:
             raise _error_of_closed_client()
         if self._turned_by:
@@ -128,13 +130,15 @@ class RequestLoop:
             self._turned_by = 0
 
     def wake_on(self, descriptor: int) -> None:
-        """Let a pass end when there is something to read here, too. Idempotent."""
+        """Make a turn also stop waiting when `descriptor` is readable. Idempotent."""
         self._wiring.poll.add(descriptor)
 
     def catch_up(self, *, waits: bool = False) -> None:
-        """Notice what happened while nobody turned the loop: a node that was restarted meanwhile is
-        asked anew, not taken for gone. Does not block. `waits`: a request follows that is waited
-        for. Raises `InvalidRequestError` in a second thread, and if it waits in a callback.
+        """Process, without blocking, the connection events that arrived while the loop was idle.
+
+        This lets the client reconnect to a node that has restarted instead of treating it as down.
+        Pass `will_wait` if the caller is about to wait for a request. Raises `InvalidRequestError`
+        if another thread is running the loop, or if a callback passes `will_wait`.
         """
         if self._turned_by:
             if waits or self._turned_by != get_ident():
@@ -143,25 +147,25 @@ class RequestLoop:
             self.turn(blocks=False)
 
     def renew_map(self) -> None:
-        """Ask for the map, since members may have changed. Waits for it, but not in a callback."""
+        """Request the current topology, and wait for it unless called from a callback."""
         self.upkeep.renew_map(monotonic())
         if not self._turned_by:
             self.upkeep.await_map()
 
     def begin_anew(self) -> None:
-        """In a forked child: sockets, and answers to come, are the parent's."""
+        """Replace the parent's connections and fail its in-flight requests, in a forked child."""
         self._wiring.begin_anew()
         self._turned_by = 0
         for name, connection in list(self.router.connections.items()):
             self.add_connection(name, connection.endpoint)
         self.router.wanted.clear()
         self.router.forget_health()
-        why = "the request was sent before a fork, so the parent process receives the response"
+        reason = "the request was sent before a fork, so the parent process receives the response"
         for pending in list(self._in_flight.values()):
-            self._fail(pending, error_of_lost_answer(pending, why), monotonic())
+            self._fail(pending, error_of_lost_answer(pending, reason), monotonic())
 
     def abandon(self, settled_by: Callable[[Pending], None]) -> None:
-        """End the requests of a batch that nobody waits for any more; answers are ignored."""
+        """Fail the requests of the batch that owns `batch_callback`, and ignore their responses."""
         for pending in (*self._settled, *self._in_flight.values()):
             if pending.on_settled == settled_by:
                 self._in_flight.pop(pending.request.id, None)
@@ -169,11 +173,11 @@ class RequestLoop:
                 pending.abandon("an exception ended the batch before the response arrived")
 
     def add_connection(self, name: str, endpoint: str) -> None:
-        """Know a node, without connecting to it yet."""
+        """Register a node without connecting to it yet."""
         self.router.connections[name] = Connection(name, endpoint, self._wiring)
 
     def close(self) -> None:
-        """Close all sockets. Requests in flight fail. Idempotent."""
+        """Close all sockets and fail the requests in flight. Idempotent."""
         self.closed = True
         for pending in (*self._settled, *self._in_flight.values()):
             pending.abandon("the client was closed before the response arrived")
@@ -182,19 +186,23 @@ class RequestLoop:
             connection.close(now)
         self._wiring.sockets.close_all()
 
-    # ------------------------------------------------------------ one pass
+    # ------------------------------------------------------------ one turn
 
     def _turn(self, blocks: bool) -> None:
-        began = monotonic()
-        if began - self._sweep_at > SWEEP_INTERVAL_S:
-            self._make_up_for_standstill(began)
+        started = monotonic()
+        if started - self._sweep_at > SWEEP_INTERVAL_S:
+            self._make_up_for_standstill(started)
         if self.router.wanted:
             self._connect_wanted()
-        if len(self._in_flight) >= CROWDED_FROM:  # else the sweep notes that a crowd is gone
+        if len(self._in_flight) >= CROWDED_FROM:  # Otherwise, the sweep clears the flags.
             self.router.note_crowds()
-        for one in self.router.connections.values():
-            if one.unsent and one.state is ConnectionState.READY and not one.gathers:
-                one.flush()
+        for candidate in self.router.connections.values():
+            if (
+                candidate.unsent
+                and candidate.state is ConnectionState.READY
+                and not candidate.gathers
+            ):
+                candidate.flush()
         wait_s = self._sweep_at - monotonic() if blocks and not self._settled else 0.0
         ready = self._wiring.poll.wait(int(wait_s * 1000) + 1 if wait_s > 0.0 else 0)
         now = monotonic()
@@ -202,7 +210,7 @@ class RequestLoop:
         for descriptor in ready:
             connection = self._wiring.by_descriptor.get(descriptor)
             if connection is None:
-                continue  # broke a moment ago, in this very pass, or is what only wakes us
+                continue  # The connection broke in this turn, or this is a wakeup descriptor.
             if descriptor != connection.descriptor:
                 changed.append(connection)
                 continue
@@ -220,41 +228,43 @@ class RequestLoop:
         self._call_back()
 
     def _make_up_for_standstill(self, now: float) -> None:
-        """Nobody has turned the loop since the sweep was due. What waited to be sent meanwhile gets
-        that time back, or a batch that is filled slowly would expire before it leaves."""
+        """Extend the deadlines of unsent requests by the time that the loop was not running.
+
+        Otherwise, the requests of a batch that fills slowly would expire before they were sent.
+        """
         for connection in self.router.connections.values():
             for pending in connection.unsent:
                 if not pending.unanswered_by:
                     pending.postpone(now - max(self._sweep_at, pending.started_at))
 
     def _call_back(self) -> None:
-        """Last in a pass, so that a callback that raises leaves nothing half done."""
-        settled = self._settled
-        while settled:
-            pending = settled.popleft()
+        """Run the callbacks last in a turn, so that an exception leaves the loop consistent."""
+        completed = self._settled
+        while completed:
+            pending = completed.popleft()
             if pending.on_settled is not None:
                 pending.on_settled(pending)
             if pending.on_done is not None:
                 pending.on_done(pending)
 
     def _drain(self, connection: Connection, now: float) -> None:
-        """Take in what has come. HOT PATH."""
+        """Handle all replies that are waiting on a connection. HOT PATH."""
         try:
             while (replies := connection.receive()) is not None:
                 for reply in replies:
                     if type(reply) is PutsDone:
-                        for number in reply.ids:
-                            self._take(connection, number, reply.done, now)
+                        for request_id in reply.ids:
+                            self._take(connection, request_id, reply.done, now)
                     else:
                         self._take(connection, reply.id, reply, now)
         except ProtocolError:
             self._break(connection, "sent a malformed response", now)
 
     def _take(self, connection: Connection, number: int, reply: ClientReply, now: float) -> None:
-        """Take in the reply to one request. HOT PATH."""
+        """Handle the reply to one request. HOT PATH."""
         pending = self._in_flight.get(number)
         if pending is None:
-            return  # the answer to an attempt that was given up; the request is finished
+            return  # A late response to a request that has already completed.
         if type(reply) in pending.answer:
             pending.reply = reply
             if connection.name not in pending.late or not pending.overwrites:
@@ -262,13 +272,13 @@ class RequestLoop:
         elif type(reply) is not Failed:
             self._break(connection, "sent a response of the wrong type", now)
         elif connection.name == pending.node and pending.reply is None:
-            # By a node that is no longer waited for it would say nothing about the others.
+            # A rejection of an abandoned attempt is ignored: it says nothing about the current one.
             self._on_failed(pending, reply, now)
 
     def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
         if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:
-            return  # this answers an earlier attempt
-        self._take_back(pending)  # the refusal of an earlier attempt may have queued it again
+            return  # This responds to an earlier attempt.
+        self._take_back(pending)  # The rejection of an earlier attempt may have requeued it.
         if failed.kind == FailureKind.NOT_OWNER:
             pending.allow_forwarding()
             self._assign(pending, now)
@@ -278,7 +288,7 @@ class RequestLoop:
             return
         if may_try_another(failed):
             if pending.refusal is not None and self.router.is_far(pending.node or ""):
-                failed = pending.refusal  # what is out of reach from there may well be near
+                failed = pending.refusal  # A remote node's rejection is less informative.
             if len(pending.avoided) < REFUSALS_MAX - 1 and self.router.others_left(pending):
                 assert pending.node is not None
                 pending.refusal = failed
@@ -288,12 +298,15 @@ class RequestLoop:
         self._fail(pending, error_of_refusal(pending, failed), now)
 
     def _was_wrong(self, pending: Pending, wall_ms: int) -> bool:
-        """Whether a request was refused for a wrong clock here, and not for its age. If so, what is
-        under way is stamped again for its next attempt."""
-        wrong_s = self.clock.learn(wall_ms)
-        if wrong_s:
-            for each in self._in_flight.values():
-                each.shift_clock(int(wrong_s * 1000))
+        """Synchronize the clock with a node, and return whether the request can be retried.
+
+        A correction shifts the timestamps of all in-flight requests. Returns False if the request
+        was rejected because it had expired rather than because of clock skew.
+        """
+        offset_s = self.clock.learn(wall_ms)
+        if offset_s:
+            for request in self._in_flight.values():
+                request.shift_clock(int(offset_s * 1000))
         return pending.fits(wall_ms, skew_ms=int(self._skew_s * 1000))
 
     def _finish(self, pending: Pending, now: float) -> None:
@@ -307,10 +320,10 @@ class RequestLoop:
         pending.error = error
         self._finish(pending, now)
 
-    # ------------------------------------------------------------ choosing and losing nodes
+    # ------------------------------------------------------------ routing and failover
 
     def _assign(self, pending: Pending, now: float) -> None:
-        """Queue the request at the best node there is; fail it if none will ever do."""
+        """Queue the request on the best available connection, or handle the lack of one."""
         connection = self.router.choose(pending, now)
         while connection is not None and connection.socket is None and not connection.open(now):
             connection = self.router.choose(pending, now)
@@ -323,28 +336,32 @@ class RequestLoop:
         connection.unsent.append(pending)
 
     def _without_node(self, pending: Pending, now: float) -> None:
-        """Nobody is left to ask. A put that may have been applied waits for a node to come back
-        until its deadline, because its answer is worth having; anything else ends here.
+        """Fail a request for which no node is available, unless it is worth waiting.
+
+        A put that may have been applied waits until its deadline for a node to return, because a
+        definite outcome is better than an indeterminate one.
         """
         worth_waiting = pending.writes and pending.unanswered_by
         if not worth_waiting or pending.refusal is not None:
-            circumstances = self.router.circumstances(pending)
-            self._fail(pending, error_of_silence(pending, False, circumstances), now)
+            details = self.router.circumstances(pending)
+            self._fail(pending, error_of_silence(pending, False, details), now)
 
     def _break(self, connection: Connection, failure: str, now: float) -> None:
-        """The connection is gone: requests it had not taken are as good as new, those it had are
-        attempts without an answer."""
+        """Close a broken connection and reroute its requests.
+
+        Unsent requests are unaffected. Sent requests count as attempts without a response.
+        """
         if connection.socket is None:
             return
-        fresh = {pending.request.id for pending in connection.unsent}
+        unsent_ids = {pending.request.id for pending in connection.unsent}
         connection.unsent = []
         connection.close(now, failure)
         self.upkeep.doubt_map(now)
-        lost = [one for one in self._in_flight.values() if one.node == connection.name]
+        lost = [request for request in self._in_flight.values() if request.node == connection.name]
         for pending in lost:
             if pending.done:
                 continue
-            if pending.request.id not in fresh:
+            if pending.request.id not in unsent_ids:
                 pending.give_up_attempt()
                 if pending.overwrites and pending.may_forward:
                     pending.node, pending.retry_at = None, pending.attempt_ends
@@ -358,14 +375,14 @@ class RequestLoop:
                 connection.open(now)
         self.router.wanted.clear()
 
-    # ------------------------------------------------------------ the sweep
+    # ------------------------------------------------------------ periodic sweep
 
     def _sweep(self, now: float) -> None:
         for pending in list(self._in_flight.values()):
             if pending.done:
                 continue
             if pending.reply is not None and now >= pending.attempt_ends:
-                self._take_back(pending)  # it has succeeded late, and its retry has expired
+                self._take_back(pending)  # An earlier attempt succeeded, and the retry has expired.
                 self._finish(pending, now)
             elif now >= pending.deadline:
                 self._on_deadline(pending, now)
@@ -396,11 +413,11 @@ class RequestLoop:
         self._fail(pending, error, now)
 
     def _on_attempt_over(self, pending: Pending, now: float) -> None:
-        """The node had its part of the time: ask another one, if there is one."""
+        """Retry a request whose attempt has timed out, on another node if there is one."""
         connection = self.router.asked(pending)
         assert connection is not None
         if pending in connection.unsent:
-            # The connection does not come about; `_move_unsent` looks for another one.
+            # The connection is not established yet. `_move_unsent` looks for another one.
             pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
             return
         connection.note_silence()
@@ -408,7 +425,7 @@ class RequestLoop:
         if other is None and not pending.writes:
             pending.attempt_ends = pending.deadline
             return
-        # A put without another node goes to the same one again: its last attempt has expired.
+        # With no other node, a put is retried on the same one, since its last attempt has expired.
         pending.give_up_attempt()
         pending.late = (*pending.late, connection.name)
         if other is not None:
@@ -423,7 +440,7 @@ class RequestLoop:
                 self._assign(pending, now)
 
     def _take_back(self, pending: Pending) -> bool:
-        """Remove the request from its connection's queue; False if it was sent already."""
+        """Remove a request from its connection's queue. Return False if it was not queued."""
         connection = self.router.asked(pending)
         if connection is None or pending not in connection.unsent:
             return False

@@ -1,16 +1,7 @@
-"""What a get and a put answer: wire replies, decoded when somebody looks.
+"""The results of gets and puts, decoded lazily from the nodes' replies.
 
-A benchmark or a load reads one field of a million answers, so results keep the reply as it came and
-decode the stored object, fold its clock or build a context token on first use.
-
-What people see of an object:
-
-* every version (sibling) with its value and its dot; nothing is ever chosen silently:
-  `GetResult.value` raises `ConflictError` when there are several;
-* versions written by retries of one request are one write and show as one;
-* a key whose versions are all tombstones is not found, and still has a context: whoever re-creates
-  it with that context supersedes exactly the delete they saw;
-* a tombstone beside a value is a conflict like any other.
+A benchmark or bulk load reads one field of a million results, so a result keeps the raw reply. It
+decodes the object, folds its vector clock or builds a context token only when that is needed.
 """
 
 from __future__ import annotations
@@ -35,18 +26,24 @@ from kvctl_node.protocol.client_messages import PutDone
 
 
 class Version(NamedTuple):
-    """One live version of a key."""
+    """One current version (sibling) of a key."""
 
     value: bytes | None
-    """None: this version deletes the key."""
+    """The value, or None if this version is a tombstone."""
     deleted: bool
+    """Whether this version is a tombstone."""
     version: list[tuple[str, int]]
-    """The clock of the object it was read from: (node, count) pairs, sorted by node."""
+    """The key's vector clock, which all siblings share: (node, counter) pairs, sorted by node."""
     dot: tuple[str, int]
-    """Which write this is: (node, count). What `kvctl resolve --pick n1:3` names."""
+    """The (node, counter) pair that identifies this write, as in `kvctl resolve --pick n1:3`."""
 
     def to_json(self) -> dict[str, Any]:
-        """`{"value","enc","version","dot","deleted"}`; `enc` is `utf-8` or `base64`."""
+        """Return the version as a JSON-serializable dict.
+
+        Returns:
+            A dict with the keys `value`, `enc`, `version`, `dot` and `deleted`. `enc` is
+            `"utf-8"`, or `"base64"` if the value is not valid UTF-8.
+        """
         text, encoding = encode_value(self.value)
         return {
             "value": text,
@@ -58,7 +55,7 @@ class Version(NamedTuple):
 
 
 def encode_value(value: bytes | None) -> tuple[str | None, str]:
-    """A value for JSON, and how it is encoded: text as it is, all other bytes as base64."""
+    """Return a value as JSON text with its encoding: `utf-8` if it is valid, or else `base64`."""
     if value is None:
         return None, "utf-8"
     try:
@@ -68,7 +65,16 @@ def encode_value(value: bytes | None) -> tuple[str | None, str]:
 
 
 class GetResult:
-    """All current versions of one key, as a read quorum knows them."""
+    """The result of a read: all current versions of one key, merged from a read quorum.
+
+    Concurrent writes are kept as siblings, and the client never chooses between them: `value`
+    raises `ConflictError` if there is more than one. To resolve a conflict, merge `values` and
+    write the result with `context`. A tombstone that is concurrent with a value is a conflict too.
+    Retries of one request count as a single version.
+
+    A key whose versions are all tombstones is not `found`, but still has a `context`. Writing with
+    that context supersedes exactly the delete that this read saw.
+    """
 
     def __init__(
         self,
@@ -81,16 +87,19 @@ class GetResult:
         degraded: bool = False,
         explanation: dict[str, Any] | None = None,
     ) -> None:
-        """`content` is an encoded object, b"" when no copy exists."""
+        """Wrap a node's reply. `content` is an encoded object, or b"" if no replica has the key."""
         self.key = key
+        """The key as UTF-8 bytes."""
         self.coordinator = coordinator
-        """The node that asked the replicas."""
+        """Name of the node that coordinated the read. Empty for an entry of a scan page."""
         self.replied = replied
-        """The nodes whose answers were merged."""
+        """Names of the nodes whose responses were merged. Empty for an entry of a scan page."""
         self.degraded = degraded
-        """True when some primary did not answer."""
+        """Whether at least one primary replica did not respond."""
         self.explanation = explanation
-        """Why the answer is what it is, when the get asked with `explain`."""
+        """The coordinator's account of the read if it was made with `explain=True`. Usually None
+        otherwise.
+        """
         self._content = content
         self._cluster_id = cluster_id
         self._stored: StoredObject | None = None
@@ -98,33 +107,42 @@ class GetResult:
 
     @property
     def text(self) -> str:
+        """The key as a string."""
         return self.key.decode("utf-8")
 
     @property
     def found(self) -> bool:
-        """False when there is no copy, or when all versions are tombstones."""
+        """Whether the key has a value. False if it does not exist or has been deleted."""
         return bool(self._versions())
 
     @property
     def siblings(self) -> tuple[Version, ...]:
-        """The versions, by dot; more than one is a conflict. Empty when the key is not found."""
+        """The current versions, ordered by dot. Empty if the key is not found.
+
+        More than one version indicates a conflict.
+        """
         live = self._versions()
         if not live:
             return ()
         context = self._object().context
         clock = fold_version(context)
         return tuple(
-            Version(one.value, one.value is None, clock, fold_dot(one.dot, context)) for one in live
+            Version(sibling.value, sibling.value is None, clock, fold_dot(sibling.dot, context))
+            for sibling in live
         )
 
     @property
     def values(self) -> tuple[bytes | None, ...]:
-        """The values of all versions, by dot, without their clocks; None for a tombstone."""
-        return tuple(one.value for one in self._versions())
+        """The value of each version in `siblings`, with None for a tombstone."""
+        return tuple(sibling.value for sibling in self._versions())
 
     @property
     def value(self) -> bytes | None:
-        """The only value; None when the key is not found. Raises `ConflictError` on siblings."""
+        """The key's only value, or None if the key is not found.
+
+        Raises:
+            `ConflictError`: The key has more than one sibling.
+        """
         live = self._versions()
         if len(live) > 1:
             raise ConflictError(
@@ -135,22 +153,30 @@ class GetResult:
 
     @property
     def written_ms(self) -> dict[tuple[str, int], int]:
-        """Dot → when it was written, in wall-clock milliseconds, as far as the nodes remember it;
-        only in a listing of conflicts."""
+        """The wall-clock time of each write in Unix milliseconds, by dot.
+
+        Available for `Client.scan(conflicts_only=True)` and `Batch.get(lists=True)`. Writes whose
+        time the nodes have not retained are omitted.
+        """
         context = self._object().context
-        told = (self.explanation or {}).get("written_ms", ())
-        return {fold_dot(Dot(actor, count), context): at_ms for actor, count, at_ms in told}
+        entries = (self.explanation or {}).get("written_ms", ())
+        return {fold_dot(Dot(actor, count), context): at_ms for actor, count, at_ms in entries}
 
     @property
     def context(self) -> str:
-        """The opaque token to put with: it covers exactly the versions this result shows."""
+        """The opaque causal context to pass to a write. It covers exactly these versions."""
         token = encode_token(
             encode_context(self._object().context), cluster_id=self._cluster_id, key=self.key
         )
         return token_to_text(token)
 
     def to_json(self) -> dict[str, Any]:
-        """The object that `kvctl get -o json` prints, plus `explanation` when it was asked for."""
+        """Return the result as the JSON-serializable dict that `kvctl get -o json` prints.
+
+        Returns:
+            A dict with the keys `key`, `found`, `siblings`, `context`, `coordinator`, `replied`
+            and `degraded`, and also `explanation` if there is one.
+        """
         document: dict[str, Any] = {
             "key": self.text,
             "found": self.found,
@@ -173,64 +199,75 @@ class GetResult:
         return self._stored
 
     def _versions(self) -> tuple[Sibling, ...]:
-        """The siblings people should see, by dot: () for a deleted key, one for each write."""
+        """Return one sibling per write, ordered by dot, or () for a deleted key."""
         if self._live is None:
             stored = self._object()
             live = stored.versions
             if len(live) > 1:
-                # As people see dots: the order is the same wherever they were restored.
-                live = tuple(sorted(live, key=lambda one: fold_dot(one.dot, stored.context)))
+                # Sort by the displayed dot, so that the order is the same after a restore.
+                live = tuple(
+                    sorted(live, key=lambda sibling: fold_dot(sibling.dot, stored.context))
+                )
             self._live = live
         return self._live
 
 
 class KeyOnly(GetResult):
-    """An entry of a scan that asked for keys only: found, without its versions."""
+    """An entry of a keys-only scan, which is `found` but has no versions."""
 
     @property
     def found(self) -> bool:
-        """Always True: the nodes leave deleted keys out."""
+        """Always True, because nodes omit deleted keys from a scan."""
         return True
 
 
 class PutResult:
-    """An acknowledged write: it is durable on `acked`."""
+    """The result of a put or delete that reached its write quorum."""
 
     def __init__(self, key: bytes, reply: PutDone, *, cluster_id: str) -> None:
         self.key = key
+        """The key as UTF-8 bytes."""
         self.siblings = reply.siblings
-        """How many versions readers find at the coordinator now; more than 1 is a conflict."""
+        """Number of versions that the coordinator holds after the write. More than 1 is a conflict.
+        """
         self.coordinator = reply.coordinator
-        """The node that minted the version."""
+        """Name of the node that coordinated the write and assigned its dot."""
         self.acked = reply.acked
-        """The nodes that had stored the write when it was acknowledged."""
+        """Names of the nodes that had durably stored the write when it was acknowledged."""
         self.hinted = reply.hinted
-        """Holder of a hint → the primary it stands in for."""
+        """Maps each node that stored a hint to the primary replica that the hint is for."""
         self.degraded = reply.degraded
-        """True when some primary did not take part."""
+        """Whether at least one primary replica missed the write."""
         self.away = reply.away
-        """Primary that did not take part → the node that was to keep a hint for it. Empty if the
-        reply does not name them."""
+        """Maps each primary replica that missed the write to the node chosen to store its hint.
+        Empty if the reply omits this information.
+        """
         self._context = reply.context
         self._cluster_id = cluster_id
 
     @property
     def text(self) -> str:
+        """The key as a string."""
         return self.key.decode("utf-8")
 
     @property
     def version(self) -> list[tuple[str, int]]:
-        """The clock of the write: (node, count) pairs, sorted by node."""
+        """The vector clock of the write: (node, counter) pairs, sorted by node."""
         return fold_version(decode_context(self._context))
 
     @property
     def context(self) -> str:
-        """The token for the next put: covers what this put was given, and this put."""
+        """The opaque causal context for the next write. It covers this write and its context."""
         token = encode_token(self._context, cluster_id=self._cluster_id, key=self.key)
         return token_to_text(token)
 
     def to_json(self) -> dict[str, Any]:
-        """The object that `kvctl put -o json` prints."""
+        """Return the result as the JSON-serializable dict that `kvctl put -o json` prints.
+
+        Returns:
+            A dict with the keys `key`, `context`, `version`, `siblings`, `coordinator`, `acked`,
+            `hinted` and `degraded`.
+        """
         return {
             "key": self.text,
             "context": self.context,

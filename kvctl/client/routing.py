@@ -1,21 +1,22 @@
-"""Which node to ask. Any node can answer, but an owner of the key answers faster.
+"""Coordinator selection. Any node can coordinate a request, but a replica of the key is faster.
 
-Any node coordinates any request, so a wrong choice costs time and never a wrong answer. A one-shot
-client knows no map and asks a random member. A client that lives longer knows the partition map.
-Its puts go to the key's first healthy owner. Its gets are spread over all healthy owners.
+A poor choice costs latency, never correctness. A short-lived client has no topology and picks a
+random member. A long-lived client sends puts to the key's first healthy replica, and spreads gets
+over all healthy replicas.
 
-A slow node (paused, or busy with a flush) collects requests until it holds nearly all of them. So a
-request leaves a crowded owner for the least busy one: 1.3 times the gets per second while one of
-three nodes is paused half of the time. Overwrites stay. Two overwrites of one key at one node leave
-one value; at two nodes they might leave siblings.
+A slow node (paused, or busy with a flush) accumulates requests until it holds nearly all of them.
+Requests therefore move from a congested replica to the least busy one, which gives 1.3 times the
+gets per second when one of three nodes is paused half of the time. Overwrites do not move: two
+overwrites of a key through one node leave one value, but through two nodes they might leave
+siblings.
 
-In a cluster of several data centers a client prefers the nodes of its own. It asks those farther
-away when nobody near can be asked. There is one exception: a `local` put that went unanswered is
-repeated only where it went first. No other center can tell whether it was applied, and what has
-superseded it since; there it would become a second write, beside its own successor.
+With several data centers, the client prefers its own, and uses a remote node only if no local one
+is available. The exception is a `local` put that got no response, which is retried only in the data
+center of that attempt. Other data centers cannot tell whether the put was applied or has since been
+superseded, so a retry there could become a sibling of its own successor.
 
-`quick` is the path of a healthy cluster: one hash and one list index. `choose` ranks the others:
-connected nodes, then nodes to connect to, then nodes that failed a while ago.
+`choose_fast` is the path for a healthy cluster: one hash and one list index. `choose` handles all
+other cases, and prefers connected nodes, then unconnected nodes, then nodes that failed earlier.
 """
 
 from __future__ import annotations
@@ -36,74 +37,78 @@ if TYPE_CHECKING:
     from kvctl.client.topology import ClusterMap
 
 CONNECT_PATIENCE_S = 0.25
-"""A connection not made after this long is worth less than another (RFC 8305 waits as long)."""
+"""After this long, other nodes are preferred to one that is still connecting (as in RFC 8305)."""
 RECONNECT_AFTER_S = 0.25
-"""A node that failed during a request is asked again by that request after this long."""
+"""Delay before a request retries a node whose connection broke during that request."""
 CROWDED_FROM = 32
-"""A node with fewer requests than this is never crowded."""
+"""A node with fewer outstanding requests than this is never considered congested."""
 CROWDED_FACTOR = 2
-"""A crowded node has at least this many times the requests of the least busy one."""
+"""A congested node has at least this multiple of the least busy node's outstanding requests."""
 
 _HEALTHY, _TO_CONNECT, FAILED_BEFORE, _STUCK, _SILENT = range(5)
 _FAR = _TO_CONNECT + 0.5
-"""A node of another data center comes after those near that may well answer, and before those that
-did not."""
+"""Rank of a node in another data center: after local nodes that are likely to respond, and before
+those that have failed.
+"""
 
 
 class Router:
-    """Chooses connections; opens none."""
+    """Selector of the connection for each attempt. It never opens connections itself."""
 
     def __init__(self, config: ClusterConfig, dc: str | None, rng: Random) -> None:
-        """`dc`: the client's data center (default: the first). Raises `InvalidRequestError`."""
-        centers = tuple(config.replicas)
-        if dc is not None and dc not in centers:
-            raise no_such_center(dc, centers)
-        self._own = dc or next(iter(centers), "")
+        """`dc` is the client's data center (default: the first). Raises `InvalidRequestError`."""
+        dcs = tuple(config.replicas)
+        if dc is not None and dc not in dcs:
+            raise no_such_center(dc, dcs)
+        self._own = dc or next(iter(dcs), "")
         self.connections: dict[str, Connection] = {}
         self.map: ClusterMap | None = None
         self._rng = rng
         self._partition_of: Callable[[bytes], int] | None = None
         self._healthy_owners: list[tuple[Connection, ...] | None] = []
         self.centers = {spec.name: spec.dc for spec in config.nodes}
-        """Node → its data center; those that join later are added before their map is set."""
-        usual = [0] if config.level == "local" else []
-        self._local = frozenset([int(Level.LOCAL), *usual] if centers else ())
-        """What a put has in the place of W that waits for its coordinator's data center only."""
+        """Data center of each node. New nodes are added before the topology that includes them is
+        set.
+        """
+        default_w = [0] if config.level == "local" else []
+        self._local = frozenset([int(Level.LOCAL), *default_w] if dcs else ())
+        """Wire values of W that make a put wait only for its coordinator's data center."""
         self.wanted: set[Connection] = set()
-        """Owners that requests were routed around because they are not connected."""
+        """Unconnected replicas that requests had to bypass, and that the loop should connect to."""
 
     def set_map(self, known: ClusterMap) -> None:
-        """Route by this map from now on."""
+        """Route subsequent requests with this topology."""
         self.map = known
         self._partition_of = known.ring.partition_of
         self.forget_health()
 
     def forget_health(self) -> None:
-        """To be called whenever a connection's health changed."""
+        """Discard the cached healthy replicas. Call this whenever a connection's health changes."""
         if self.map is not None:
             self._healthy_owners = [None] * len(self.map.ring.owners)
 
     def is_far(self, name: str) -> bool:
-        """Whether a node is known to be in another data center than the client."""
+        """Return whether a node is known to be outside the client's data center."""
         return self.centers.get(name, self._own) != self._own
 
     def quick(self, pending: Pending, rotation: int) -> Connection | None:
-        """A healthy owner of the key; None if there is none or no map. HOT PATH.
+        """Return a healthy replica of the key, or None if none is known. HOT PATH.
 
-        `rotation`: any number that differs from request to request.
+        `rotation` spreads reads over the replicas, and can be any number that varies between
+        requests.
         """
         if self._partition_of is None:
             return None
         partition = self._partition_of(pending.key)
-        owners = self._healthy_owners[partition]
-        if owners is None:
-            owners = self._find_healthy_owners(partition)
-        if not owners:
+        replicas = self._healthy_owners[partition]
+        if replicas is None:
+            replicas = self._find_healthy_owners(partition)
+        if not replicas:
             return None
-        owner = owners[0] if pending.writes else owners[rotation % len(owners)]
-        if owner.crowded and not pending.overwrites:
-            return min(owners, key=attrgetter("outstanding"))
-        return owner
+        replica = replicas[0] if pending.writes else replicas[rotation % len(replicas)]
+        if replica.crowded and not pending.overwrites:
+            return min(replicas, key=attrgetter("outstanding"))
+        return replica
 
     def choose(
         self,
@@ -113,7 +118,7 @@ class Router:
         besides: Connection | None = None,
         rank_max: int = _SILENT,
     ) -> Connection | None:
-        """The best node that may still be asked, None if there is none at the moment."""
+        """Return the best eligible connection other than `exclude`, or None if there is none."""
         best: Connection | None = None
         best_rank = _SILENT + 1.0
         for connection in self._candidates(pending):
@@ -122,66 +127,74 @@ class Router:
             rank = _rank(connection, pending, now)
             if rank is None or rank > rank_max:
                 continue
-            worth = _FAR + rank / 10 if self.is_far(connection.name) else rank
-            if worth < best_rank:
-                best, best_rank = connection, worth
+            adjusted_rank = _FAR + rank / 10 if self.is_far(connection.name) else rank
+            if adjusted_rank < best_rank:
+                best, best_rank = connection, adjusted_rank
         return best
 
     def asked(self, pending: Pending) -> Connection | None:
-        """Where the request's current attempt is, None while no node can be asked."""
+        """Return the connection of the request's current attempt, or None if it has no node."""
         return None if pending.node is None else self.connections.get(pending.node)
 
     def others_left(self, pending: Pending) -> bool:
-        """Whether a node is left that this request did not try."""
+        """Return whether there is an eligible node that the request has not tried."""
         return any(
             connection.name != pending.node and connection.name not in pending.avoided
             for connection in self._candidates(pending)
         )
 
     def count_under_way(self, in_flight: Iterable[Pending]) -> None:
-        """Set each connection's count of requests that were sent and not answered."""
+        """Recompute each connection's number of sent requests that await a response."""
         counts = Counter(pending.node for pending in in_flight)
         for connection in self.connections.values():
             connection.under_way = counts[connection.name] - len(connection.unsent)
 
     def note_crowds(self) -> None:
-        """Mark the connections whose node is crowded."""
-        counts = [(one.outstanding, one) for one in self.connections.values() if one.healthy]
+        """Update the `congested` flag of each healthy connection."""
+        counts = [
+            (connection.outstanding, connection)
+            for connection in self.connections.values()
+            if connection.healthy
+        ]
         if counts:
-            least = min([count for count, _ in counts])
-            crowded_from = max(CROWDED_FROM, CROWDED_FACTOR * least)
-            for count, one in counts:
-                one.crowded = count >= crowded_from
+            fewest = min([count for count, _ in counts])
+            threshold = max(CROWDED_FROM, CROWDED_FACTOR * fewest)
+            for count, connection in counts:
+                connection.crowded = count >= threshold
 
     def circumstances(self, pending: Pending) -> str:
-        """What each node that could have been asked did, for an error's sentence."""
+        """Describe the connection state of each eligible node, for an error message."""
         ordered = sorted(self._candidates(pending), key=attrgetter("name"))
         if ordered:
             return ", ".join(map(_describe, ordered))
         return f"{pending.via} is not a cluster member" if pending.via else "no node is eligible"
 
     def _candidates(self, pending: Pending) -> list[Connection]:
-        """Who may be asked at all, owners first, everybody else in random order."""
+        """Return the eligible connections: replicas first, then other nodes in random order."""
         if pending.via is not None:
             only = self.connections.get(pending.via)
             return [] if only is None else [only]
-        owners: list[Connection] = []
+        replicas: list[Connection] = []
         if self.map is not None and pending.key:
-            owners = [
+            replicas = [
                 self.connections[name]
                 for name in self.map.owners_of(pending.key)
                 if name in self.connections
             ]
-        others = [one for one in self.connections.values() if one not in owners]
+        others = [
+            connection for connection in self.connections.values() if connection not in replicas
+        ]
         self._rng.shuffle(others)
-        return [one for one in owners + others if self._may_know(one, pending)]
+        return [
+            connection for connection in replicas + others if self._may_know(connection, pending)
+        ]
 
     def _may_know(self, connection: Connection, pending: Pending) -> bool:
-        """Whether the node's data center can tell if an unanswered attempt was applied."""
-        request, silent = pending.request, pending.unanswered_by
-        if not (silent and isinstance(request, ClientPut) and request.w in self._local):
+        """Return whether the node's data center can tell if an earlier attempt was applied."""
+        request, silent_node = pending.request, pending.unanswered_by
+        if not (silent_node and isinstance(request, ClientPut) and request.w in self._local):
             return True
-        return self.centers.get(connection.name) == self.centers.get(silent)
+        return self.centers.get(connection.name) == self.centers.get(silent_node)
 
     def _find_healthy_owners(self, partition: int) -> tuple[Connection, ...]:
         assert self.map is not None
@@ -194,13 +207,13 @@ class Router:
                 healthy.append(connection)
             elif connection.state is ConnectionState.IDLE:
                 self.wanted.add(connection)
-        healthy = [one for one in healthy if not self.is_far(one.name)] or healthy
-        self._healthy_owners[partition] = found = tuple(healthy)
-        return found
+        healthy = [replica for replica in healthy if not self.is_far(replica.name)] or healthy
+        self._healthy_owners[partition] = replicas = tuple(healthy)
+        return replicas
 
 
 def _rank(connection: Connection, pending: Pending, now: float) -> int | None:
-    """How good an idea it is to ask this node; None: none at all, for this request, for now."""
+    """Rank a connection for this request (lower is better), or return None if it is unusable."""
     state = connection.state
     if state is ConnectionState.READY:
         return _SILENT if connection.silent else _HEALTHY

@@ -24,7 +24,11 @@ OTHER_COORDINATORS_MAX = 3
 
 
 class ScanGaps:
-    """What a partial scan could not read with a quorum. False if there is no such range."""
+    """The token ranges that a partial scan could not read with a quorum.
+
+    Pass a new instance as `gaps` to `Client.scan`, which fills it in during iteration. The object
+    is falsy if there are no gaps, and `str()` returns a one-line summary.
+    """
 
     def __init__(self) -> None:
         self.ranges: set[int] = set()
@@ -51,13 +55,13 @@ class ScanGaps:
 
 
 class PageReader(Protocol):
-    """Read the page that starts at a place."""
+    """A callable that reads the page starting at a cursor."""
 
     def __call__(self, place: Place, *, r: int | None, via: str | None, partial: bool) -> Page: ...
 
 
 class Scan:
-    """One pass over the ring. It is partial if it has `gaps` to fill in."""
+    """One pass over the ring. If `gaps` is given, the scan is partial and fills it in."""
 
     def __init__(
         self,
@@ -89,7 +93,7 @@ class Scan:
         """Yield the keys that have siblings.
 
         Each key is read again, because another replica may hold the write that resolved it. A key
-        that has no read quorum is listed as the page has it.
+        that has no read quorum is yielded with the versions from the page.
         """
         for page in self._pages():
             with open_batch() as batch:
@@ -98,26 +102,26 @@ class Scan:
                     for key, _ in page.entries
                     if not (self._gaps and self._range_of(key) in self._gaps.ranges)
                 }
-            found = []
+            results = []
             for key, content in page.entries:
                 read = reads.get(key)
                 if self._gaps is None or (read and not isinstance(read.error, UnavailableError)):
-                    found.append(reads[key].result())
+                    results.append(reads[key].result())
                 else:
                     self._gaps.ranges.add(self._range_of(key))
-                    found.append(GetResult(key, content, cluster_id=self._config.cluster_id))
+                    results.append(GetResult(key, content, cluster_id=self._config.cluster_id))
             # Siblings from one retried request are not a conflict, which the nodes cannot detect.
-            yield from (result for result in found if len(result.siblings) > 1)
+            yield from (result for result in results if len(result.siblings) > 1)
 
     def _range_of(self, key: bytes) -> int:
         return partition_of(key, self._config.partitions)
 
     def _pages(self) -> Iterator[Page]:
-        place: Place | None = (0, b"")
-        while place is not None:
-            page = self._page(place)
+        cursor: Place | None = (0, b"")
+        while cursor is not None:
+            page = self._page(cursor)
             yield page
-            place = page.following
+            cursor = page.following
 
     def _page(self, place: Place) -> Page:
         """Read a page, accepting gaps only after every coordinator has failed to complete one."""
@@ -152,7 +156,7 @@ class Scan:
         return page
 
     def _from_largest_side(self, place: Place, page: Page) -> Page:
-        """Read the page again through nodes that its coordinator missed, if they outnumber it."""
+        """Retry the page through the nodes its coordinator missed, if they are the larger side."""
         untried = list(page.unreachable)
         for _ in range(OTHER_COORDINATORS_MAX):
             if len(untried) <= len(page.responded):

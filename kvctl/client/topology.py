@@ -1,7 +1,7 @@
-"""Who the members are and who owns what, as one node described it.
+"""The client's view of the cluster topology, as reported by one node.
 
-Any node serves any client, so a map only saves a hop: a stale one costs a forward, and for an
-overwrite a refusal before that (`request_loop`).
+Any node can serve any request, so the topology only saves a network hop. A stale topology causes a
+request to be forwarded, and an overwrite to be rejected once before that (`request_loop`).
 """
 
 from __future__ import annotations
@@ -14,15 +14,18 @@ from kvctl_node.ring.partition_map import PartitionMap
 
 
 class ClusterMap(NamedTuple):
-    """A description of a running cluster."""
+    """A running cluster's members, ring and default quorum, as returned by `Client.describe`."""
 
     cluster_id: str
+    """The cluster's unique ID."""
     name: str
+    """The cluster's name."""
     ring: PartitionMap
+    """The assignment of token ranges to replicas."""
     quorum: QuorumConfig
-    """The N, R, W and mode that the describing node uses for requests that name none."""
+    """The reporting node's replication factor (N) and its default R, W and quorum mode."""
     clients: dict[str, str]
-    """Member → the endpoint it serves clients on."""
+    """The client endpoint of each member, by node name."""
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -31,15 +34,23 @@ class ClusterMap(NamedTuple):
 
     @property
     def epoch(self) -> int:
+        """The topology's version number, which increases with every topology change."""
         return self.ring.epoch
 
     def owners_of(self, key: bytes) -> tuple[str, ...]:
-        """The nodes that hold a key, primary first."""
+        """Return the primary replicas of a key.
+
+        Args:
+            key: The key, encoded as UTF-8.
+
+        Returns:
+            The names of the replicas, in preference list order.
+        """
         return self.ring.owners_of(self.ring.partition_of(key))
 
 
 def map_from_description(reply: Description) -> ClusterMap:
-    """Decode and validate a node's answer; raises `ProtocolError`."""
+    """Decode and validate a node's `Description`. Raises `ProtocolError`."""
     n, r, w, mode = reply.quorum
     return ClusterMap(
         cluster_id=reply.cluster_id,

@@ -1,8 +1,8 @@
-"""The partition map and the connections of a client that sends more than one request.
+"""Topology refreshes, reconnection and health checks for a long-lived client.
 
-It keeps the partition map up to date, so that requests go directly to an owner of their key. It
-reconnects to nodes that have returned, and probes nodes that are silent. All this is optional:
-without a map, a client can ask any node.
+A current topology lets requests go directly to a replica of their key. The refresher also
+reconnects to nodes that have come back, and probes those that stopped responding. All of this is an
+optimization, because a client without a topology can send requests to any node.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from kvctl_node.errors import ProtocolError
 from kvctl_node.protocol.client_messages import ClientDescribe, Description
 
 MAP_REFRESH_S = 2.0
-"""How soon a client hears who leaves, and spares it (`topology.in_force`)."""
+"""Bounds how long a client keeps using a node that is leaving (`kvctl_node.topology.active`)."""
 MAP_AFTER_FAILURE_S = 0.25
 PROBE_INTERVAL_S = 1.0
-"""How often a node that fell silent is asked for a sign of life."""
+"""Interval between health checks of an unresponsive node."""
 
 
 class Loop(Driver, Protocol):
-    """What the upkeep asks of its request loop."""
+    """The part of the request loop that `TopologyRefresher` uses."""
 
     router: Router
 
@@ -36,36 +36,36 @@ class Loop(Driver, Protocol):
 
 
 class Upkeep:
-    """The upkeep of one request loop; nothing happens before `begin`. Times are monotonic."""
+    """The refresher of one request loop, inactive until `start`. Times are monotonic seconds."""
 
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
         self._map_due_at = 0.0
         self._map_request: Pending | None = None
-        """The latest; None as long as the client is not a long-lived one."""
+        """The latest topology request, or None if the refresher has not been started."""
 
     def begin(self) -> None:
-        """From now on keep a map. Idempotent; does not block."""
+        """Start tracking the topology, without blocking. Idempotent."""
         if self._map_request is None:
             self._request_map(monotonic())
 
     def await_map(self) -> None:
-        """Block until the map came or could not be had."""
+        """Block until the latest topology request has succeeded or failed."""
         while self._map_request is not None and not self._map_request.done:
             self._loop.turn()
 
     def renew_map(self, now: float) -> None:
-        """Ask for it, unless that was done a moment ago. Does not block."""
+        """Request the topology without blocking, unless it was requested very recently."""
         last = self._map_request
         if last is None or now - last.started_at >= MAP_AFTER_FAILURE_S:
             self._request_map(now)
 
     def doubt_map(self, now: float) -> None:
-        """A connection broke: ask for the map soon."""
+        """Bring the next refresh forward, because a connection has broken."""
         self._map_due_at = min(self._map_due_at, now + MAP_AFTER_FAILURE_S)
 
     def on_sweep(self, now: float) -> None:
-        """Reconnect, look whether silent nodes are back, and keep the map fresh."""
+        """Reconnect broken connections, probe silent nodes, and refresh the topology if due."""
         if self._map_request is None:
             return
         for connection in self._loop.router.connections.values():
@@ -91,23 +91,23 @@ class Upkeep:
         return pending
 
     def _on_description(self, pending: Pending) -> None:
-        """Use the map, if it came."""
+        """Apply the topology in the response, if the request succeeded."""
         reply = pending.reply
         if not isinstance(reply, Description):
             return
         try:
-            known = map_from_description(reply)
+            topology = map_from_description(reply)
         except ProtocolError:
-            return  # a node that cannot describe the ring can still serve requests
+            return  # A node that cannot describe the ring can still serve requests.
         connections = self._loop.router.connections
-        for name, endpoint in known.clients.items():
+        for name, endpoint in topology.clients.items():
             connection = connections.get(name)
             if connection is None:
                 self._loop.add_connection(name, endpoint)
             elif connection.socket is None:
                 connection.endpoint = endpoint
-        for name in [name for name in connections if name not in known.clients]:
+        for name in [name for name in connections if name not in topology.clients]:
             if connections[name].socket is None:
                 del connections[name]
         self._loop.router.centers.update(reply.centers)
-        self._loop.router.set_map(known)
+        self._loop.router.set_map(topology)
